@@ -66,10 +66,11 @@ async fn print_changes(mut feed: Feed) -> Result<(), Failure> {
 /// Returns when stdout is a pipe without a reader. The next write would show that too, but a
 /// value may not change for days.
 async fn stdout_closed() {
-    // The duplicate of stdout is only polled, never written. Tokio's checked constructor would make stdout
-    // non-blocking.
+    // Tokio's checked constructor would make the duplicate non-blocking, and stdout with it. The unchecked one is
+    // enough, because the duplicate is only polled, never written.
     let copy = io::stdout().as_fd().try_clone_to_owned();
     match copy.and_then(pipe::Sender::from_owned_fd_unchecked) {
+        // A pipe reports an error to its writer once the last reader has gone.
         Ok(stdout) if stdout.ready(Interest::ERROR).await.is_ok() => {}
         // A regular file cannot be polled.
         _ => future::pending().await,

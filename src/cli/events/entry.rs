@@ -1,4 +1,7 @@
 //! Reads an entry of the event log or the history, and describes it for `watch`, `history` and `top`.
+//!
+//! The history consists of the log's events and of *notes*, which record other facts, such as a change made through
+//! the API or a broken network path.
 
 use serde::Deserialize;
 use serde_json::Value;
@@ -19,7 +22,7 @@ const PAYLOAD_SHOWN: usize = 80;
 /// An entry of any kind, including those that only a newer agent knows.
 #[derive(Deserialize)]
 pub(crate) struct Entry {
-    /// The notes of the history have no id.
+    /// This is 0 for a note, which has no id.
     #[serde(default)]
     pub(crate) id: u64,
     pub(crate) time: String,
@@ -40,7 +43,8 @@ impl Entry {
         })
     }
 
-    /// Replaces the shortened names of the member and the origin.
+    /// Restores the full names of the member and of the origin, which is an event's sender. The log has a shortened
+    /// form of very long names.
     pub(crate) fn with_full_names(mut self, names: &mut FullNames, client: &Client) -> Self {
         let origin = match &mut self.fields {
             Some(EventFields::User(event)) => Some(&mut event.origin),
@@ -108,13 +112,16 @@ fn status_change(event: &MemberEvent) -> String {
     change + &event.evidence.as_ref().map(evidence).unwrap_or_default()
 }
 
+/// `phi` is the failure detector's suspicion level, and `rule` the source of the change. The witnesses are the peers
+/// whose probes failed too.
 fn evidence(evidence: &Evidence) -> String {
     let mut text = format!(" phi={} rule={}", Value::from(evidence.phi), evidence.rule);
     if let Some(reporter) = &evidence.told_by {
         text += &format!(" told-by={reporter}");
     }
 
-    // The witnesses and the silence are known only if a failure detector made the decision, here or at a named member.
+    // The witnesses and the silence are known only if a failure detector made the decision: this node's, which leaves a
+    // `report`, or that of the member in `decided_by`.
     if evidence.report.is_some() || evidence.decided_by.is_some() {
         text += &format!(
             " witnesses={} silence={}ms",
@@ -124,7 +131,8 @@ fn evidence(evidence: &Evidence) -> String {
     text
 }
 
-/// ` tag:zone added instance:db-1`
+/// Lists what an update has changed, as in ` tag:zone added instance:db-1`. Only the key of an instance is preceded by
+/// a verb: `added`, `changed` or `removed`.
 fn changed_keys(event: &MemberEvent) -> String {
     let describe = |key: &String| {
         let id = key.strip_prefix("instance:");
@@ -138,7 +146,7 @@ fn changed_keys(event: &MemberEvent) -> String {
     event.keys.iter().map(describe).collect()
 }
 
-/// ` passing -> critical disk full`
+/// ` passing -> critical disk full`. If an operator has drained the instance, the drain replaces the new health.
 fn health_change(event: &HealthEvent) -> String {
     let state = match &event.drain_note {
         Some(note) => describe_drain(note),
@@ -157,6 +165,7 @@ fn user_event(event: &UserEvent) -> String {
         " {} from {} #{} {}",
         event.name, event.origin, event.sequence, event.delivery
     );
+    // An event that is already in the log has lost its idempotency key to this one.
     if let Some(overruled) = &event.overruled {
         text += &format!(" overrules event {}", overruled.id);
     }

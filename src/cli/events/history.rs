@@ -62,6 +62,7 @@ impl Arguments {
     /// `--since` and `--until`, with a date added to a bare time of day such as `17:30`. That normally means its latest
     /// occurrence. If `--since` is a point in time, `--until` means the first occurrence after it.
     fn period(&self) -> [Option<String>; 2] {
+        // A time of day becomes its last occurrence up to `latest`. Any other text stays as it is.
         let dated = |text: &Option<String>, latest| {
             let time = moment::time_of_day(text.as_ref()?, latest);
             time.map(|time| humantime::format_rfc3339(time).to_string())
@@ -109,10 +110,12 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         ));
     }
 
+    // `as_admin` prefers the admin token, which a local agent gives to root and to its own user.
     let client = arguments.target.as_admin().client()?;
     let mut names = FullNames::default();
     let mut after = 0;
-    // The first page fixes the end, because a busy agent may log faster than this command reads.
+    // The newest id at the time of the first page (its `head`) is the end, because a busy agent may log faster than
+    // this command reads.
     let mut end = u64::MAX;
     let mut count = 0;
     while after <= end {
@@ -154,6 +157,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 /// `2026-12-28T09:20:04.512Z api-change       n3 by deploy: drained db for maintenance`
+///
+/// `note` is present if the entry is not an event but a note, such as the record of a change that a client has made.
 fn line(entry: &Entry, note: Option<Note>) -> String {
     let details = match note {
         Some(Note {

@@ -1,4 +1,6 @@
 //! `rumord outbox`: pending and failed handler and webhook deliveries.
+//!
+//! A delivery passes one event to one handler or webhook. The API's name for it is `Call`.
 
 use std::time::Duration;
 
@@ -64,6 +66,7 @@ pub(crate) fn run(command: &Command) -> Result<(), Failure> {
         } => {
             let mut query = vec![("limit", limit.to_string())];
             query.extend(after.iter().map(|after| ("after", after.clone())));
+            // `as_admin` prefers the admin token, which a local agent gives to root and to its own user.
             let client = target.as_admin().client()?;
             let body: Value = client.get_blocking("/v1/outbox", &query, WAIT)?;
             let Calls { calls, next } = read(&body)?;

@@ -59,6 +59,7 @@ pub(crate) struct Arguments {
 /// Sends the query. It is not retried, because that could run the handlers twice.
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.target.client()?;
+    // This bounds only the client's own wait. The request carries the timeout as it was given.
     let wait = arguments.timeout.min(QUERY_TIMEOUT_MAX);
     let tags = TagFilter::parse_all(&arguments.tag, Equals::Pattern)?;
     let request = arguments.body(&client, &tags)?;
@@ -75,6 +76,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
                 full_names.expand(&client, &mut member);
                 print_reply(&escape(&member), &reply)?;
             }
+            // The JSON output is one sorted document, so it is printed at the end.
             Format::Json => replies.push((reply.member, body)),
         }
         by_status.entry(status).or_default().push(member);
@@ -106,7 +108,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 
 impl Arguments {
     /// The request body. It can carry only one pattern for each tag key, so a filter that can be read in two ways, such
-    /// as `aws:zone=a`, is resolved here.
+    /// as `aws:zone=a`, is resolved here: its key is `aws:zone` if a member has that tag, and otherwise `aws`.
     fn body(&self, client: &Client, filters: &[TagFilter<'_>]) -> Result<Value, Failure> {
         let mut tags = BTreeMap::new();
         for filter in filters {

@@ -40,7 +40,8 @@ pub(crate) struct Arguments {
     format: Format,
 }
 
-/// The event kinds and `more`. Aliases cover Serf's names and omitting the `member-` prefix.
+/// The values of `--kind`: the event kinds, and `more` kinds that only the calling command knows. Aliases allow Serf's
+/// names, and omitting the `member-` prefix.
 fn kinds(more: &'static [&str]) -> impl Iterator<Item = PossibleValue> {
     api::event_kinds().chain(more.iter().copied()).map(|name| {
         let serf = match name {
@@ -69,6 +70,8 @@ pub(crate) type Page = Events<Value>;
 
 /// Prints events until interrupted, reconnecting if the agent restarts.
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    // A watch runs for long, so its client reads the credentials again after a failure, and keeps retrying while the
+    // agent is busy. It prefers the admin token, which a local agent gives to root and to its own user.
     let client = arguments
         .target
         .as_admin()
@@ -86,7 +89,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 
     let mut reconnect = Reconnect::default();
     let mut names = FullNames::default();
-    // The first read does not wait, because `reconnect` retries only once a read has succeeded.
+    // `reconnect` retries a lost connection only after one read has succeeded. The first read therefore does not wait,
+    // or a restart of the agent during that wait would end the command.
     let mut wait = Duration::ZERO;
     loop {
         if let Some(page) = reconnect.take(read(&client, &filter, after, PAGE, wait))? {
@@ -136,6 +140,7 @@ fn format_page(
     Ok(text)
 }
 
+/// Reports that the agent could not continue from the cursor, because it has expired or is from another node.
 fn reset_line(reason: &str, next: u64, format: Format) -> String {
     let reason = escape(reason);
     match format {

@@ -15,9 +15,11 @@ fn page() -> String {
     let mut root = crate::cli::command().disable_help_subcommand(true);
     root.build();
     let arguments = |name| root.find_subcommand(name).expect(name).get_arguments();
+    // The flags of `agent` that are settings have a help heading.
     let settings =
         Vec::from_iter(arguments("agent").filter(|argument| argument.get_help_heading().is_some()));
     let mut index = String::from("\n| Task | Commands |\n|---|---|\n");
+    // `info` stands for any command that has the connection options.
     let mut text = format!("\n## {CONNECTION}\n")
         + &table(arguments("info").filter(|argument| is_connection(argument)));
     for (heading, names) in GROUPS {
@@ -44,6 +46,7 @@ fn section(command: &Command, level: &str, settings: &[&Arg]) -> String {
         .replace("Usage:", "");
     let usage = Vec::from_iter(usage.lines().map(str::trim)).join("\n");
     let mut text = format!("\n{level} `{name}`\n\n{about}\n\n```text\n{usage}\n```\n");
+    // A flag counts as a setting if it has the help text of one.
     let is_setting = |argument: &Arg| {
         settings
             .iter()
@@ -83,6 +86,7 @@ fn is_connection(argument: &Arg) -> bool {
 }
 
 fn table<'a>(arguments: impl Iterator<Item = &'a Arg>) -> String {
+    // `--json` is short for `--format json`, which has its own row.
     let is_universal =
         |argument: &Arg| matches!(argument.get_long(), Some("help" | "version" | "json"));
     match String::from_iter(
@@ -96,6 +100,7 @@ fn table<'a>(arguments: impl Iterator<Item = &'a Arg>) -> String {
 }
 
 fn row(argument: &Arg) -> String {
+    // Clap displays an argument by its long flag if it has one, so only then must the short flag be added.
     let short = argument.get_long().and(argument.get_short());
     let short = short
         .map(|letter| format!("-{letter}, "))

@@ -142,8 +142,9 @@ pub(crate) fn advice(root: &Command, mut words: &[String]) -> Option<String> {
         return Some(format!("unknown command {first}: {advice}"));
     }
 
-    // In `rumord lock NAME PROGRAM -x`, the flag belongs to the program even though the `--` is missing. The search
-    // therefore ends at the first two words in a row that are not flags.
+    // Some commands run a program that follows `--`. If the user omits the `--`, as in `rumord lock NAME PROGRAM -x`,
+    // the flag still belongs to the program. The search therefore ends at the first two words in a row that are not
+    // flags, here `NAME PROGRAM`.
     let runs_program = command
         .get_arguments()
         .any(|argument| argument.is_last_set());
@@ -166,16 +167,18 @@ pub(crate) fn advice(root: &Command, mut words: &[String]) -> Option<String> {
 fn for_flag(command: &Command, path: &str, flag: &str) -> Option<String> {
     let name = flag.strip_prefix("--").or(flag.strip_prefix('-'))?;
     let is_known = has_flag(command, name);
-    // A known flag with two dashes is valid here, or belongs to a subcommand that is missing.
+    // A known flag with two dashes needs no advice. It is valid, or the user has omitted the subcommand that takes it.
     if is_known && flag.starts_with("--") {
         return None;
     }
 
+    // Every command that contacts an agent has this flag.
     let is_client = has_flag(command, "token-file");
     let of_clients = if is_client { CLIENT_FLAGS } else { &[] };
     match find(section(FLAGS, path), name).or_else(|| find(of_clients, name)) {
         Some(advice) => Some(advice.into()),
-        // A known long flag only lacks a dash. A single letter is exempt, because `ring` accepts both `-n` and `--n`.
+        // A known long flag only lacks its second dash. With a single letter, one dash may be right: `ring` accepts
+        // both `-n` and `--n`.
         None => (is_known && name.len() > 1).then(|| format!("use --{name}")),
     }
 }

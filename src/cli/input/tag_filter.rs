@@ -1,7 +1,8 @@
 //! The `--tag` filter of `members`, `forget`, `ring` and `query`.
 //!
-//! A key may contain a colon, so `aws:zone=a` is ambiguous. `query`, and `ring` with a regular expression, take
-//! `aws:zone` as the key if any member has it, and otherwise `aws`.
+//! A key may contain a colon, so `aws:zone=a` has two readings: the key `aws` with the value `zone=a`, and the key
+//! `aws:zone` with the value `a`. Normally a member may match either. The requests of `query`, and of `ring` with a
+//! regular expression, can carry only one. They take `aws:zone` as the key if any member has it, and otherwise `aws`.
 
 use crate::cli::output::escape;
 use crate::cli::{EXIT_USAGE, Failure, input};
@@ -82,10 +83,10 @@ impl<'a> TagFilter<'a> {
     /// One condition, for requests that cannot carry alternatives. A colon is part of the key if
     /// `is_key` knows such a key.
     pub(crate) fn resolve(&self, is_key: impl FnOnce(&str) -> bool) -> Condition<'a> {
-        let literal = self
+        let with_known_key = self
             .with_colon_in_key
             .filter(|condition| is_key(condition.key));
-        literal.unwrap_or(self.condition)
+        with_known_key.unwrap_or(self.condition)
     }
 
     /// A likely reason why nothing has matched.
@@ -93,6 +94,7 @@ impl<'a> TagFilter<'a> {
         let Condition { key, accepts } = self.condition;
         let is_equals = self.text[key.len()..].starts_with('=');
         let hint = match accepts {
+            // The user has written `KEY!=VALUE` or `KEY!~REGEX`.
             _ if key.ends_with('!') => "a tag filter cannot be negated".into(),
             Accepts::Exact(value) if value.contains(PATTERN_SIGNS) => format!(
                 "'{}' is an exact match; for a regular expression, use --tag '{key}~{value}'",

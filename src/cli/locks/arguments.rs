@@ -26,6 +26,8 @@ Examples:
   rumord lock backup --wait 0s --min-hold 1m -E 0 -- ./backup.sh
   rumord lock db-primary --service db-primary=5432 -- ./promote-and-run";
 
+// The instance options are shared with `service add`. `--deregister-after` is hidden, because a lock's instance does
+// not support it.
 /// Arguments of `rumord lock`.
 #[derive(Args, Debug)]
 #[command(after_help = AFTER_HELP, mut_arg("deregister_after", |flag| flag.hide(true)))]
@@ -51,6 +53,8 @@ pub(in crate::cli) struct Arguments {
     /// Exit code if somebody else holds the lock; 0 also omits the message
     #[arg(short = 'E', long, value_name = "CODE", default_value_t = EXIT_NOT_ACQUIRED)]
     pub(super) conflict_exit_code: u8,
+    // `rumord lock` starts itself twice more. The witness tells whether a signal went to the whole process group, and
+    // the guard runs the command and stops it before the lease ends.
     /// Act as the witness process of another `rumord lock`
     #[arg(long, hide = true)]
     pub(super) witness: bool,
@@ -69,6 +73,7 @@ pub(in crate::cli) struct Arguments {
 
 impl Arguments {
     /// The definition of the service instance that is registered while the lock is held, if `--service` asks for one.
+    // Only Linux has the code that runs a command under a lock.
     #[cfg_attr(not(target_os = "linux"), allow(dead_code))]
     pub(super) fn service(&self) -> Result<Option<Value>, Failure> {
         match &self.service {

@@ -55,6 +55,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
             .target
             .rereading_client()?
             .with_patience(Patience::Unlimited);
+        // A command always gets JSON on its stdin.
         let is_text = arguments.format == Format::Text && !has_command;
         return arguments
             .reaction
@@ -80,6 +81,7 @@ fn path(name: Option<&str>) -> String {
 
 fn locks_in(body: &Value, name: Option<&str>) -> Result<Vec<Lock>, Failure> {
     match name {
+        // The body is `null` if the lock is free.
         Some(_) => read::<Option<Lock>>(body).map(Vec::from_iter),
         None => read::<LockList<Lock>>(body).map(|list| list.locks),
     }
@@ -94,17 +96,18 @@ fn follow(
     updates: &Updates,
 ) -> Result<!, Failure> {
     let mut reconnect = Reconnect::default();
-    let mut sent: Option<Vec<u64>> = None;
-    let mut problem = None;
+    let mut sent_tokens: Option<Vec<u64>> = None;
+    let mut printed_problem = None;
     loop {
         let mut query = Vec::new();
-        match (&sent, name) {
+        match (&sent_tokens, name) {
             // The agent blocks until the lock's token differs from this one. Token 0 stands for a free lock.
             (Some(tokens), Some(_)) => {
                 query.push(("token", tokens.first().unwrap_or(&0).to_string()));
                 query.push(("wait", format!("{}s", READ_WAIT.as_secs())));
             }
             (Some(_), None) => sleep(LIST_INTERVAL),
+            // The first state is sent without waiting.
             (None, _) => {}
         }
         let Some(answer) = reconnect.take(client.send_blocking(&path(name), &query, READ_WAIT))?
@@ -112,17 +115,18 @@ fn follow(
             continue;
         };
         if answer.is_temporary_failure() {
-            if problem.replace(answer.problem()) != Some(answer.problem()) {
+            if printed_problem.replace(answer.problem()) != Some(answer.problem()) {
                 print_stderr(&format!("{}; retrying", answer.problem()));
             }
             sleep(lease::RETRY_PAUSE);
             continue;
         }
 
-        problem = None;
+        printed_problem = None;
         let locks = locks_in(&answer.done()?.body, name)?;
         let tokens = Vec::from_iter(locks.iter().map(|lock| lock.token));
-        if sent.replace(tokens) != sent {
+        let has_changed = sent_tokens.replace(tokens) != sent_tokens;
+        if has_changed {
             updates.send(if is_text {
                 text(&locks, name)
             } else {

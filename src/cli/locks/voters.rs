@@ -14,7 +14,7 @@ use crate::cli::client::{Request, Target};
 use crate::cli::display::table::align;
 use crate::cli::output::{Format, escape, or_dash, show};
 
-/// Longer than the agent's own timeouts for all steps.
+/// The timeout of a request that changes the group. It exceeds the agent's own timeouts for all steps of the change.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Arguments of `rumord voters`.
@@ -74,11 +74,13 @@ enum Change {
     },
 }
 
-/// The response of `/v1/voters`. The agent's own type would refuse a role or a state of a newer release.
+/// The response of `/v1/voters`. The agent's own type is not used, because it would refuse a role or a state that a
+/// newer release has added.
 #[derive(Deserialize)]
 struct Overview {
     group: Option<String>,
     problem: Option<String>,
+    /// Whether a change of the voters has been started but not finished.
     changing: bool,
     voters: Vec<Voter>,
 }
@@ -88,6 +90,7 @@ struct Voter {
     name: String,
     role: String,
     id: String,
+    /// The index of the last entry of the group's log that this voter has applied.
     applied: Option<u64>,
     problem: Option<String>,
 }
@@ -95,6 +98,7 @@ struct Voter {
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     match &arguments.change {
         None => {
+            // `as_admin` prefers the admin token, which a local agent gives to root and to its own user.
             let client = arguments.common.target.as_admin().client()?;
             arguments.common.show(&client.get("/v1/voters")?)
         }

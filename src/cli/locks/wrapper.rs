@@ -4,8 +4,11 @@
 //! command, and stops it before the lease ends even if the wrapper has died. The [`witness`] tells whether a signal
 //! went to the whole process group, or to the wrapper alone.
 //!
-//! If the agent hangs, the last request can exceed `--wait` by 8 s, and the release can take
-//! another 8 s.
+//! The *job* is the wrapper's process group, which a shell interrupts or suspends as a whole. Points in time are
+//! `Duration`s since boot, from `lease::now`.
+//!
+//! A request times out after 8 s. If the agent hangs, the last request for the lock can therefore exceed `--wait` by
+//! that much, and each attempt to release the lock can take as long.
 
 mod descendants;
 mod guard;
@@ -37,8 +40,10 @@ use crate::cli::output::print_stderr;
 use crate::cli::service::add::with_flag_name;
 use crate::daemon::locks::lease::{self, Grant, now};
 
+/// The lock was lost while the command ran.
 const EXIT_LOST: u8 = 69;
 
+/// A message from one of the wrapper's other threads to its main thread.
 enum Event {
     Acquired(Box<Holder>, Result<Grant, Refusal>),
     Renewal(Renewal),
@@ -50,8 +55,9 @@ enum Event {
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     // The guard and the witness are this program again, with a hidden flag.
     if arguments.guard {
-        // Given a target, the guard renews the lease while the job is suspended, as by Ctrl-Z. With `--service` it gets
-        // none, because a suspended job serves nobody and the service must move to the next holder.
+        // If the guard is told which agent to ask (the target), it renews the lease while the job is suspended, as by
+        // Ctrl-Z. With `--service` it is not told, because a suspended job serves nobody, and the service must move to
+        // the next holder.
         let target = arguments.service()?.is_none().then_some(&arguments.target);
         return guard::run(target, &arguments.command).map_err(not_started);
     }
@@ -73,7 +79,8 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
 
     let outcome = wrapper.run();
     let code = outcome.as_ref().err().map(|failure| failure.code);
-    // After Ctrl-C, a shell ends its script or loop only if the child died from the signal.
+    // After Ctrl-C, a shell ends its script or loop only if its child died from the signal. An exit code that merely
+    // stands for SIGINT is not enough, so this process raises the signal itself.
     if wrapper.signal.get() == Some(SIGINT) && code == Some(signals::exit_code(SIGINT)) {
         let _ = emulate_default_handler(SIGINT);
     }
@@ -87,10 +94,11 @@ fn not_started(error: io::Error) -> Failure {
     )
 }
 
-/// Whether a signal counts as the reason why the command has exited with `code`, which cancels `--min-hold`.
+/// Whether a signal counts as the reason why the command has exited with `code`. If so, `--min-hold` does not apply.
 ///
-/// A command may handle an interrupt and then finish its work, and SIGHUP often only asks for a reload.
-fn has_ended(signal: i32, code: u8) -> bool {
+/// SIGTERM always counts. SIGINT and SIGQUIT count only if the command failed, because it may have handled them and
+/// finished its work. SIGHUP often only asks for a reload, so it counts only if it killed the command.
+fn has_ended_command(signal: i32, code: u8) -> bool {
     match signal {
         SIGTERM => true,
         SIGINT | SIGQUIT => code != 0,
@@ -101,6 +109,7 @@ fn has_ended(signal: i32, code: u8) -> bool {
 
 struct Wrapper<'a> {
     arguments: &'a Arguments,
+    /// The signal that this process received last, if any.
     signal: Latest,
     sender: Sender<Event>,
     events: Receiver<Event>,
@@ -116,14 +125,16 @@ impl Wrapper<'_> {
         let acquired = now();
         let outcome = match self.supervise(&holder, grant) {
             Ok(Report::Exited { code }) => {
-                let was_interrupted = self.forwarded.iter().any(|&signal| has_ended(signal, code));
+                let was_interrupted = self.forwarded.iter().any(|&signal| has_ended_command(signal, code));
                 let hold_end = acquired.saturating_add(self.arguments.min_hold.unwrap_or_default());
                 if !was_interrupted && now() < hold_end {
+                    // The lock stays for `--min-hold`, but nothing is left to serve the instance of `--service`.
                     holder.withdraw_service(grant.token);
                     self.hold_until(hold_end);
                 }
                 match code {
                     0 => Ok(()),
+                    // An empty message is not printed, so this only passes on the exit code.
                     code => Err(Failure::new(code, "")),
                 }
             }
@@ -152,7 +163,7 @@ impl Wrapper<'_> {
         }
     }
 
-    /// Waits on another thread, so that a second signal can abandon a request that hangs.
+    /// Waits for the lock on another thread, so that a second signal can abandon a request that hangs.
     fn acquire(&self) -> Result<(Holder, Grant), Failure> {
         let arguments = self.arguments;
         let identity = Identity {
@@ -182,13 +193,14 @@ impl Wrapper<'_> {
                 Ok(Event::Acquired(holder, Ok(grant))) => return Ok((*holder, grant)),
                 Ok(Event::Acquired(_, Err(refusal))) => break refusal,
                 // Any other event is a signal. The first lets the waiting thread finish, so that a grant can still be
-                // released. The second ends the command at once.
+                // released. The second makes this process exit at once.
                 _ if was_signalled => self.check_signal()?,
                 _ => was_signalled = true,
             }
         };
 
         self.check_signal()?;
+        // If the agent has refused a field of the service's check, the message names the flag instead.
         let reason = with_flag_name(Failure::new(EXIT_NOT_ACQUIRED, refusal.reason())).message;
         let message = format!("not acquired: {reason}");
         let failure = match (refusal, arguments.conflict_exit_code) {
@@ -224,7 +236,8 @@ impl Wrapper<'_> {
             .spawn()
             .map_err(not_started)?;
 
-        // Without a witness, the command may get a signal twice.
+        // The witness is optional. Without it, a signal to the whole job is forwarded too, so the command may get it
+        // twice.
         let witness = Witness::start(grant.lease.ttl).ok();
         let report = self.check_signal().and_then(|()| {
             link.send(&Instruction::Start(holder.identity.clone(), grant));
@@ -233,6 +246,7 @@ impl Wrapper<'_> {
                 .ok_or_else(|| Failure::new(EXIT_LOST, message))
         });
 
+        // Without a report from the guard, processes of the command may still be running.
         if report.is_err() {
             descendants.kill_and_wait();
         }

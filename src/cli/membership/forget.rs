@@ -33,6 +33,7 @@ Examples:
   rumord forget n3 --wait
   rumord forget --status dead --older-than 1h --tag pool=spot --dry-run";
 
+// `--timeout` requires one of the group `waiting`: `--wait` or a filter, because only those make the command wait.
 /// Arguments of `rumord forget`.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
@@ -124,6 +125,7 @@ fn removable(client: &Client, name: &str) -> Result<Member, Failure> {
 
 /// Removes one member and reports the progress.
 fn remove_one(client: &Client, name: &str, arguments: &Arguments) -> Result<(), Failure> {
+    // The agent lists a very long name in a shortened form.
     if let Ok(short) = NodeName::shorten(name.trim()) {
         warn_of_partition(client, [short.as_str()]);
     }
@@ -135,10 +137,11 @@ fn remove_one(client: &Client, name: &str, arguments: &Arguments) -> Result<(), 
         // forced one would remove a member that has come back.
         let answer = request_removal(client, name, mem::take(&mut force))?.done()?;
         let removal: Forgetting = read(&answer.body)?;
-        // A forced removal is not reported as complete until a running member has had time to come back.
-        let may_answer =
+        // A forced removal is not reported as complete until a running member has had time to come back. That takes at
+        // most half the timeout, so that a short timeout can still be met.
+        let may_still_return =
             arguments.force && started.elapsed() < ANSWER_TIME.min(arguments.timeout / 2);
-        if !arguments.wait || (removal.complete == Some(true) && !may_answer) {
+        if !arguments.wait || (removal.complete == Some(true) && !may_still_return) {
             drop(progress);
             return show(arguments.format, &answer.body, |_| {
                 describe(&removal) + "\n"

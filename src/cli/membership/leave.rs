@@ -54,22 +54,23 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Describes the events that remained at the end of a leave or restart.
+/// Describes this node's events that were not acknowledged by the end of a leave or restart. A node that stops first
+/// hands its events over to the other members, because it cannot deliver them while it is down.
 pub(crate) fn handover_warning(result: &LeaveResult) -> Option<String> {
-    let at_none = result.events_not_handed_over.map(|events| {
+    let reached_nobody = result.events_not_handed_over.map(|events| {
         format!(
             "{events} of this node's events were not handed over within leave_timeout; they may \
              be lost unless it returns with its data directory"
         )
     });
-    let at_some = result.events_partly_handed_over.map(|events| {
+    let reached_some = result.events_partly_handed_over.map(|events| {
         format!(
             "{events} of this node's events reached only some members within leave_timeout; keep \
              those running until the others have caught up"
         )
     });
-    at_none
+    reached_nobody
         .into_iter()
-        .chain(at_some)
+        .chain(reached_some)
         .reduce(|first, second| format!("{first}. Another {second}"))
 }

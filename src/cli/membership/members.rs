@@ -89,13 +89,15 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         return Ok(());
     }
 
+    // The index of the table grows with each change. 0 means that nothing has been shown yet.
     let mut shown_index = 0;
     let mut reconnect = Reconnect::default();
     loop {
         let Some(table) = reconnect.take(read(shown_index))? else {
             continue;
         };
-        // A lower index is a change too: the agent has restarted without its data.
+        // An equal index means that the wait has timed out. A lower one is a change too: the agent has restarted
+        // without its data.
         if table.value.index == shown_index {
             continue;
         }
@@ -135,6 +137,8 @@ impl Arguments {
                 members.push(member);
             }
         };
+        // The members are passed on one by one, and `rest` is the response without them. `WithJson` keeps the original
+        // JSON beside each parsed value, for `--format json`.
         let rest = client.get_items("/v1/members", &query, wait, "members", keep_if_matching)?;
         let mut table = WithJson::<Table>::read(rest)?;
         self.locate(client, &mut members)?;
@@ -148,14 +152,15 @@ impl Arguments {
         Ok(table)
     }
 
-    /// Adds network coordinates if the output needs them, and applies `--near`.
+    /// Adds network coordinates, from which round-trip times are estimated, for `--near` and for a single JSON listing.
+    /// `--near` also sorts the members.
     fn locate(&self, client: &Client, members: &mut [WithJson<Member>]) -> Result<(), Failure> {
         if let Some(near) = &self.near {
             let locations = Locations::fetch(client, near.as_deref())?;
             locations.sort(members)?;
             locations.annotate(members);
         } else if self.format == ListFormat::Json && !self.watch {
-            // A failure is ignored, because a program that embeds rumord serves no coordinates.
+            // A failure is ignored, because a program that embeds rumord as a library serves no coordinates.
             if let Ok(locations) = Locations::fetch(client, None) {
                 locations.annotate(members);
             }
@@ -201,8 +206,8 @@ impl Arguments {
                 .map(|service| ("service", service.clone())),
         );
 
-        // The agent filters only by exact names. A pattern that is a valid name matches just that name, unless it has a
-        // dot.
+        // The agent filters only by exact names. A pattern that is itself a valid name matches just that name, so the
+        // agent can apply it. The exception is a dot, which is valid in names but matches any character.
         let is_literal = |name: &&String| !name.contains('.') && NodeName::shorten(name).is_ok();
         let name = self.name.as_ref().filter(is_literal);
         filter.extend(name.map(|name| ("name", name.clone())));
@@ -220,7 +225,8 @@ pub(super) fn parameters(
         filter.push(("status", status.get_name().to_owned()));
     }
     for tag in tags {
-        // For a pattern, the agent selects the members that have the key, unless a colon makes the key ambiguous.
+        // A regular expression has no `parameter`, but the agent can still narrow the list to the members that have the
+        // key. That is not possible if a colon makes the key ambiguous, as in `aws:zone~a`.
         let key = tag.with_colon_in_key.is_none().then_some(tag.condition.key);
         let parameter = tag.parameter().or(key.map(String::from));
         filter.extend(parameter.map(|parameter| ("tag", parameter)));
@@ -230,8 +236,8 @@ pub(super) fn parameters(
 
 /// Warns if the agent's `table` does not describe the cluster.
 fn warn_if_unreliable(client: &Client, table: &Table) {
-    // An isolated agent lists its peers as dead, so a complete table without dead members needs no second request. The
-    // counts include the rows that a filter hides.
+    // An isolated agent, one that cannot reach its peers, lists them as dead. A complete table without dead members
+    // therefore needs no second request. The counts include the rows that a filter hides.
     if !table.incomplete && table.counts.dead == 0 {
         return;
     }

@@ -77,6 +77,8 @@ impl Arguments {
         let mut query = vec![("n", self.n.to_string())];
         let service = self.service.iter().cloned();
         query.extend(service.map(|service| ("service", service)));
+        // A filter has no plain `parameter` if it may be a regular expression. A colon can give it two readings, as in
+        // `aws:zone~a`, and `resolve` picks one by asking `is_key` whether a member has the key `aws:zone`.
         query.extend(tags.iter().map(|tag| match tag.parameter() {
             Some(parameter) => ("tag", parameter),
             None => {
@@ -94,6 +96,7 @@ impl Arguments {
 }
 
 fn text(ring: &Owners<'_>, members: &[Member]) -> String {
+    // The last column gets its heading from `maintenance_column`, and only if an owner is in maintenance.
     let heading = ["OWNER", "ADDRESS", "SERVICE", "STATUS", "ZONE", ""];
     let mut rows = vec![heading.map(str::to_owned)];
     rows.extend(ring.owners.iter().map(|owner| {

@@ -14,7 +14,8 @@ use crate::cli::{EXIT_FAILED, EXIT_USAGE, Failure, input};
 const PATH: &str = "/v1/self/tags";
 /// Request timeout.
 const WAIT: Duration = Duration::from_secs(30);
-/// Maximum attempts when concurrent writers conflict. The bound is generous, because one writer wins every round.
+/// Maximum attempts when concurrent writers conflict. One writer wins every round, so this allows for as many
+/// writers at once.
 const TRIES_MAX: usize = 64;
 
 type Tags = BTreeMap<String, String>;

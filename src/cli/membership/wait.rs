@@ -67,9 +67,11 @@ pub(crate) struct Arguments {
 /// The cluster state last reported by the agent.
 #[derive(Default)]
 struct State {
+    /// The index of the agent's table at the last read. A blocking query waits for it to change.
     index: u64,
     counts: Option<Counts>,
     service: service::Tally,
+    /// How many members have caught up. This is `None` until the wait for convergence begins.
     agreement: Option<Agreement>,
     /// The index of the agent's table when the other conditions were met. All members must catch up with it.
     checkpoint: Option<u64>,
@@ -119,14 +121,15 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 impl State {
     /// Blocks for up to `wait` on the first unmet condition.
     fn poll(&mut self, client: &Client, wanted: &Arguments, wait: Duration) -> Result<(), Failure> {
-        if !self.has_counts(wanted) {
+        if !self.meets_minimums(wanted) {
             // Convergence must include the change that meets the other conditions, so an earlier wait for it is void.
             self.agreement = None;
 
             // The call blocks on the unmet condition, and then refreshes the other without waiting.
-            if self.has_members(wanted) {
+            if self.has_enough_members(wanted) {
                 wanted.service.poll(client, &mut self.service, wait)?;
-                if wanted.alive.is_some() || (wanted.converged && self.has_counts(wanted)) {
+                // `--converged` can succeed in this very call, and its JSON output has the number of alive members too.
+                if wanted.alive.is_some() || (wanted.converged && self.meets_minimums(wanted)) {
                     self.poll_table(client, 0, Duration::ZERO)?;
                 }
             } else {
@@ -136,10 +139,11 @@ impl State {
                     .poll(client, &mut self.service, Duration::ZERO)?;
             }
 
-            if wanted.converged && self.has_counts(wanted) {
+            if wanted.converged && self.meets_minimums(wanted) {
                 self.begin_convergence(client)?;
             }
         } else if wanted.converged {
+            // With `--converged` alone, the branch above never runs, so the wait begins here.
             if self.agreement.is_none() {
                 self.begin_convergence(client)?;
             }
@@ -154,6 +158,7 @@ impl State {
         Ok(())
     }
 
+    /// Fixes the checkpoint at the agent's current table, so that later changes cannot prolong the wait.
     fn begin_convergence(&mut self, client: &Client) -> Result<(), Failure> {
         let agreement = self
             .agreement
@@ -169,17 +174,17 @@ impl State {
         Ok(())
     }
 
-    fn has_members(&self, wanted: &Arguments) -> bool {
+    fn has_enough_members(&self, wanted: &Arguments) -> bool {
         wanted.alive.is_none() || self.counts.is_some_and(|counts| enough(wanted, counts))
     }
 
     /// Whether there are enough alive members and healthy instances. The wait for convergence begins only then.
-    fn has_counts(&self, wanted: &Arguments) -> bool {
-        self.has_members(wanted) && wanted.service.is_met(&self.service)
+    fn meets_minimums(&self, wanted: &Arguments) -> bool {
+        self.has_enough_members(wanted) && wanted.service.is_met(&self.service)
     }
 
     fn satisfies(&self, wanted: &Arguments) -> bool {
-        self.has_counts(wanted)
+        self.meets_minimums(wanted)
             && (!wanted.converged || self.agreement.as_ref().is_some_and(Agreement::is_reached))
     }
 
@@ -206,6 +211,7 @@ impl State {
                 let agree = agreement.confirmed();
                 let table = escape(&agreement.fingerprint);
                 match agree {
+                    // All members have reached the checkpoint, but the table has changed since.
                     _ if !agreement.converged => {
                         format!("{agree} members have caught up; the table keeps changing\n")
                     }

@@ -73,7 +73,7 @@ pub(crate) struct Arguments {
 /// Runs the agent until it has left or restarts.
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     serve(arguments).inspect_err(|_| {
-        // The caller prints the message. This prefix gives that line the priority of an error.
+        // The caller prints the message. systemd's journal reads this prefix as the priority of an error.
         if daemon::stderr_is_journal() {
             let _ = io::stderr().write_all(b"<3>");
         }
@@ -82,6 +82,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 
 fn serve(arguments: &Arguments) -> Result<(), Failure> {
     let stdin = if arguments.stop_on_stdin_eof {
+        // The agent does not outlive the parent that holds the other end, such as `rumord dev`.
         StdinRole::Leash
     } else {
         StdinRole::Ignored
@@ -91,7 +92,8 @@ fn serve(arguments: &Arguments) -> Result<(), Failure> {
         .enable_all()
         .build()
         .map_err(|error| Failure::new(EXIT_FAILED, format!("cannot start threads ({error})")))?;
-    // Install the handlers first, because these signals would kill the process.
+    // The listeners for SIGHUP and SIGUSR2 come before the settings are loaded, because until then these signals would
+    // kill the process.
     let signals = {
         let _inside = runtime.enter();
         let hangups = Hangups::listen().map_err(RunError::System)?;
@@ -109,6 +111,7 @@ fn serve(arguments: &Arguments) -> Result<(), Failure> {
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     match outcome {
         Ok(Ending::Exit) => Ok(()),
+        // `execute_again` returns only if it fails.
         Ok(Ending::Restart) => Err(execute_again()),
         Err(error @ RunError::NoKey) => Err(Failure::new(error.exit_code(), NO_KEY)),
         Err(error) => Err(failure(error.is_unavailable(), error)),

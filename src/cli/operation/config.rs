@@ -78,6 +78,7 @@ pub(crate) fn run(command: &Command) -> Result<(), Failure> {
 
 /// Prints the warnings, and a verdict for each path.
 fn check_files(paths: &[PathBuf]) -> Result<(), Failure> {
+    // The unit is systemd's `rumord.service`. It is empty if that is not installed.
     let unit = Unit::installed().unwrap_or_default();
     let paths = or_default(paths, &unit)?;
     let (warnings, config) = check::examine(&paths, &unit)?;
@@ -91,7 +92,8 @@ fn check_files(paths: &[PathBuf]) -> Result<(), Failure> {
     }
     // The linked paths are Consul's files, from which the settings take services and checks.
     for path in paths.iter().chain(&config.link.paths) {
-        // A check for an instance that no file defines does not run until a client registers that instance.
+        // Two kinds of definition will not run at the start. `external` has the files with checks for an instance that
+        // a client has yet to register, and `skipped` has the invalid definitions in Consul's files.
         let external = config.definitions.external.values();
         let waiting = external.filter(|file| file.starts_with(path)).count();
         let verdict = match config.skipped.count_in(path) + waiting {
@@ -114,10 +116,13 @@ fn or_default(paths: &[PathBuf], unit: &Unit) -> Result<Vec<PathBuf>, Failure> {
     }
 
     let flags = unit.flags();
-    if flags != Flags::default() && named_config().is_none() {
+    let unit_has_flags = flags != Flags::default();
+    let is_variable_set = named_config().is_some();
+    if unit_has_flags && !is_variable_set {
         return Ok(flags.config_paths().iter().map(PathBuf::from).collect());
     }
 
+    // This is the path in `RUMORD_CONFIG` if that is set.
     let default = default_config();
     if default.exists() {
         return Ok(vec![default]);

@@ -46,7 +46,7 @@ pub(crate) struct Arguments {
 
 /// Input to the main loop.
 enum Message {
-    /// A child printed a line, normally its ready line.
+    /// A child printed a line. That is normally its ready line, which gives its name and addresses once it has started.
     Printed { child: usize, line: String },
     /// A child closed its stdout, so it is exiting.
     Ended { child: usize },
@@ -91,7 +91,8 @@ fn start_and_show(
     sender: &Sender<Message>,
     receiver: &Receiver<Message>,
 ) -> Result<End, Failure> {
-    if !cluster.start(arguments.nodes, arguments.http, sender, receiver)? {
+    let was_interrupted = !cluster.start(arguments.nodes, arguments.http, sender, receiver)?;
+    if was_interrupted {
         return Ok(End::Interrupted);
     }
 
@@ -104,6 +105,7 @@ fn start_and_show(
         browser::open(&page);
     }
 
+    // The follower watches the first running node, and sends `Changed` and `Services`.
     let follower = Follower::start(cluster.clients(), arguments.services, sender.clone())?;
     let mut forming = true;
     let mut shown_members = String::new();
@@ -146,6 +148,7 @@ fn update(shown: &mut String, new: String) -> bool {
 fn outline(table: &Table) -> String {
     let rows = table.members.iter().map(|member| {
         let maintenance = member.maintenance.as_ref().map(|lease| &lease.until);
+        // The generation grows with a restart, and the incarnation when the member refutes a suspicion.
         let run = (member.generation, member.incarnation);
         (&member.name, &member.status, run, &member.tags, maintenance)
     });

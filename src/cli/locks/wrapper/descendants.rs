@@ -14,14 +14,16 @@ use rustix::process::{
 
 use crate::system::host::Process;
 
-/// Bounds the search for new processes. Those of another user cannot be paused, so they could keep forking for ever.
+/// Bounds the search for new processes. `signal` pauses what it finds until nothing new appears, but the processes of
+/// another user cannot be paused, so they could keep forking for ever.
 const SEARCHES_MAX: usize = 8;
 const KILL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(super) struct Descendants {
     /// This process at the time of [`adopt`](Self::adopt).
     pub(super) root: Process,
-    /// Children that this process inherited through `exec`, such as a shell's log filter.
+    /// The descendants that existed before `adopt`, which are left alone. A shell that replaces itself by this program
+    /// with `exec` passes on its children, such as a log filter.
     unrelated: BTreeSet<i32>,
 }
 
@@ -46,7 +48,7 @@ impl Descendants {
     /// Sends `signal` to the selected processes, and wakes them if they are stopped.
     ///
     /// They are paused first, so that none can start a child that misses the signal. Parents are
-    /// paused first and woken last, so that they do not notice.
+    /// paused before their children and woken after them, so that they never see a stopped child.
     pub(super) fn signal(&self, signal: Signal, is_selected: impl Fn(&Process) -> bool) {
         let mut paused = Vec::new();
         let mut known = BTreeSet::new();
@@ -67,7 +69,8 @@ impl Descendants {
         }
     }
 
-    /// Sends SIGKILL at once. A child that was being started needs another call.
+    /// Sends SIGKILL to all descendants, without pausing them. It can miss a child that is being started, so callers
+    /// repeat it.
     pub(super) fn kill(&self) {
         for process in self.list() {
             self.send(process, Signal::KILL);
@@ -79,14 +82,17 @@ impl Descendants {
         while !self.list().is_empty() {
             self.kill();
             sleep(KILL_INTERVAL);
+            // Reap the killed processes, including the orphans that this process has inherited.
             while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}
         }
     }
 
-    /// The id that `/proc` shows for `child`. It is not the child's own pid if `/proc` belongs to an outer PID
-    /// namespace. The child is then found by its age, so it must be the oldest one.
+    /// The id that `/proc` shows for `child`. That is its pid, unless `/proc` belongs to an outer PID namespace and so
+    /// numbers all processes differently. The oldest descendant is then taken to be the child, so `child` must be the
+    /// first process that was started since `adopt`.
     pub(super) fn id_of(&self, child: Pid) -> Option<i32> {
-        if self.root.id == getpid().as_raw_pid() {
+        let ids_are_pids = self.root.id == getpid().as_raw_pid();
+        if ids_are_pids {
             return Some(child.as_raw_pid());
         }
         let oldest = self
@@ -121,7 +127,8 @@ impl Descendants {
     /// Sends a signal and ignores errors. The process has either exited, or belongs to another user and can only be
     /// waited for.
     fn send(&self, process: Process, signal: Signal) {
-        if self.root.id == getpid().as_raw_pid() {
+        let ids_are_pids = self.root.id == getpid().as_raw_pid();
+        if ids_are_pids {
             let _ = Pid::from_raw(process.id).map(|pid| kill_process(pid, signal));
         } else if let Ok(directory) = File::open(format!("/proc/{}", process.id)) {
             // `/proc` belongs to an outer PID namespace, so its ids are not valid here. The directory serves as a

@@ -4,6 +4,9 @@
 //! wrapper's process group, so terminals and shells treat the two as one job. The guard moves to a session of its own.
 //! It needs neither the network nor the wrapper to meet a deadline, so it works if the wrapper or the whole job is
 //! killed or stopped.
+//!
+//! The lease is due for renewal after 20 % of its TTL (`renew_at`). Without a renewal, the command gets SIGTERM at 80 %
+//! (`terminate_at`) and SIGKILL at 90 % (`kill_at`). Points in time are `Duration`s since boot.
 
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
@@ -33,6 +36,7 @@ use crate::system::host::Process;
 const TICK: Duration = Duration::from_millis(20);
 /// How long descendants may outlive the command before the user is told that they keep the lock held.
 const STRAGGLER_TIME: Duration = Duration::from_secs(1);
+// These are the exit codes that shells use.
 const EXIT_NOT_EXECUTABLE: u8 = 126;
 const EXIT_NOT_FOUND: u8 = 127;
 
@@ -45,6 +49,7 @@ pub(super) fn run(target: Option<&Target>, command: &[OsString]) -> io::Result<(
     // Until the command has started, the guard is in the job's process group, and must not be suspended with it.
     let _suspensions = signals::catch(&SUSPENDING)?;
 
+    // The link is the socket to the wrapper. The wrapper's own stdin arrives through it, for the command.
     let (link, stdin) = Link::inherit()?;
     let descendants = Descendants::adopt()?;
     let (sender, instructions) = channel();
@@ -54,6 +59,7 @@ pub(super) fn run(target: Option<&Target>, command: &[OsString]) -> io::Result<(
     let (Ok(Some(Instruction::Start(identity, grant))), [program, arguments @ ..]) =
         (instructions.recv(), command)
     else {
+        // The wrapper has gone without sending `Start`.
         return Ok(());
     };
 
@@ -80,7 +86,7 @@ pub(super) fn run(target: Option<&Target>, command: &[OsString]) -> io::Result<(
             let command = Pid::from_child(&child);
             let guard = Guard {
                 command,
-                own_group: descendants.id_of(command),
+                command_group: descendants.id_of(command),
                 job: Job {
                     guard: descendants.root,
                     witnesses: OnceCell::new(),
@@ -123,8 +129,8 @@ fn spawn(program: &OsString, arguments: &[OsString], stdin: OwnedFd) -> io::Resu
 
 struct Guard {
     command: Pid,
-    /// The id of the group that the command may create for itself, as `timeout` does.
-    own_group: Option<i32>,
+    /// The id that the command's process group gets if the command creates one for itself, as `timeout` does.
+    command_group: Option<i32>,
     job: Job,
     descendants: Descendants,
     caught: Signals,
@@ -133,11 +139,12 @@ struct Guard {
     grant: Grant,
     /// The command's exit code. Its descendants may still be running.
     code: Option<u8>,
-    /// The time at which to say why the lock outlasts the command.
+    /// The time at which to tell the user that descendants keep the lock held after the command has exited.
     explain_at: Option<Duration>,
-    /// The latest SIGINT or SIGQUIT, which a shell's background processes ignore, and its time.
+    /// The latest SIGINT or SIGQUIT, and the time at which it was sent to the command. A shell's background processes
+    /// ignore these two signals, so `end_interrupted_descendants` has to end them.
     interrupt: Option<(i32, Duration)>,
-    /// Set once the command is being stopped. A late renewal does not undo that.
+    /// The time for SIGKILL. It is set once the command is being stopped, and a late renewal does not undo that.
     kill_at: Option<Duration>,
     stand_in: StandIn,
 }
@@ -160,8 +167,10 @@ impl Guard {
                 self.descendants.kill();
             }
 
-            if !self.reap() {
+            let has_children = self.reap();
+            if !has_children {
                 return match (self.code, self.kill_at) {
+                    // The exit code counts only if the guard has not begun to stop the command.
                     (Some(code), None) => Report::Exited { code },
                     _ => Report::Stopped,
                 };
@@ -197,7 +206,8 @@ impl Guard {
 
     /// Once an interrupt has ended the command, terminates the descendants that ignored it and would keep the lock.
     fn end_interrupted_descendants(&mut self) {
-        // A command that succeeds has handled the interrupt.
+        // A command that succeeds has handled the interrupt. Processes that started after the interrupt are spared,
+        // because they may be its cleanup.
         if self.code.is_some_and(|code| code != 0)
             && let Some((number, sent)) = self.interrupt.take()
         {
@@ -214,6 +224,7 @@ impl Guard {
             return;
         };
         if [Signal::INT, Signal::QUIT].contains(&signal) {
+            // A signal that went to the wrapper alone reaches the command only now.
             self.interrupt = Some((number, if to_group { sent } else { now() }));
         }
 
@@ -224,19 +235,21 @@ impl Guard {
             return;
         }
 
-        // A request to end goes to all descendants. Other signals, such as a reload, spare those that have left
-        // the command's group.
+        // A request to end is meant for all descendants. Other signals, such as a reload, are meant only for the job's
+        // group and for a group that the command has created in the same session. `root` is the guard as it was before
+        // it left the job, so it has the job's group and session.
         let root = self.descendants.root;
         self.signal(signal, |process| {
             let is_in_job = process.group == root.group;
             let is_with_command =
-                Some(process.group) == self.own_group && process.session == root.session;
+                Some(process.group) == self.command_group && process.session == root.session;
             let is_addressed = TERMINATING.contains(&number) || is_in_job || is_with_command;
             is_addressed && (!to_group || has_missed_signal(process, root.group, sent))
         });
     }
 
-    /// Takes over the renewals when one is due while the job is suspended.
+    /// Takes over the renewals when one is due while the job is suspended. The stand-in then keeps renewing until the
+    /// job resumes or the command is being stopped.
     fn cover_suspension(&mut self) {
         let is_running = self.stand_in.running.is_some();
         let is_needed = self.kill_at.is_none()
@@ -280,8 +293,8 @@ impl Guard {
     }
 }
 
-/// Whether a signal that went to `group` at the time `sent` must be passed on to `process`. A process that started
-/// later is spared, because it may be the cleanup that the signal has caused.
+/// Whether a signal that went to `group` at the time `sent` must be passed on to `process`. Members of the group have
+/// it already. A process that started later is spared, because it may be the cleanup that the signal has caused.
 fn has_missed_signal(process: &Process, group: i32, sent: Duration) -> bool {
     process.group != group && process.started() < sent
 }
@@ -291,8 +304,9 @@ fn exit_code(status: WaitStatus) -> Option<u8> {
     exited.or(status.terminating_signal().map(signals::exit_code))
 }
 
-/// The wrapper's process group. Whether it is suspended cannot be read from the command, which can leave the group or
-/// handle the signal. The wrapper's idle child, the witness process, shows it instead.
+/// The wrapper's process group. The command does not show whether the group is suspended, because it can leave the
+/// group or handle the signal. The witness process shows it instead: it is an idle child of the wrapper that stays in
+/// the group.
 struct Job {
     /// The guard as it was before it left the group, so its parent is the wrapper and its group is the job's.
     guard: Process,
@@ -332,6 +346,7 @@ impl StandIn {
         let sender = self.sender.clone();
 
         let _ = thread::Builder::new().spawn(move || {
+            // The wrapper has already read the credentials and the settings. If they came from a pipe, they are gone.
             let holder = target
                 .filter(Target::can_reread)
                 .map(|target| Holder::new(&target, identity, None));

@@ -1,4 +1,6 @@
 //! The HTTP requests with which `rumord lock` acquires, renews and releases its lock.
+//!
+//! A `token` is the fencing token of a grant. Points in time are `Duration`s since boot.
 
 use std::cell::RefCell;
 use std::sync::{Arc, Mutex};
@@ -17,9 +19,9 @@ use crate::daemon::locks::Lock;
 use crate::daemon::locks::lease::{Grant, Lease, RETRY_PAUSE, now};
 use crate::util::mutex::locked;
 
-/// Longer than the agent takes to report that there is no quorum.
+/// Longer than the agent takes to report that it cannot reach a majority of the voters, the agents that grant locks.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
-/// The first attempt may go to a leader that has just failed.
+/// The first attempt may go to a leader of the voters that has just failed.
 const RELEASE_ATTEMPTS: usize = 2;
 
 /// The lock's name, and the secret id of one acquisition.
@@ -77,7 +79,7 @@ impl Holder {
         body
     }
 
-    /// Withdraws the instance, and keeps the lock.
+    /// Withdraws the instance and keeps the lock, by a renewal that no longer carries the instance.
     pub(super) fn withdraw_service(&self, token: u64) {
         if locked(&self.service).take().is_some() {
             self.renew(token);
@@ -94,7 +96,8 @@ impl Holder {
         let ttl = format!("{}ms", ttl.as_millis());
         let body =
             self.with_service(json!({"holder": self.identity.id, "ttl": ttl, "value": value}));
-        let path = match wait.as_micros().div_ceil(1000) {
+        let wait_ms = wait.as_micros().div_ceil(1000);
+        let path = match wait_ms {
             0 => self.path(),
             wait => format!("{}?wait={wait}ms", self.path()),
         };
@@ -139,8 +142,10 @@ impl Holder {
         })
     }
 
-    /// Waits until `due`. With a service, the wait is a blocking query, which ends early if the agent stops. A
-    /// restarted agent offers the instance only after a renewal, so that renewal should come at once.
+    /// Waits until `due`, or with a service until the agent stops.
+    ///
+    /// A restarted agent offers the instance again only after a renewal, so renewing should begin as soon as the agent
+    /// stops. To notice that, the wait is a blocking query for the lock. A very short wait just sleeps.
     fn await_renewal(&self, token: u64, due: Duration) {
         let began = now();
         let wait = due.saturating_sub(began);
@@ -153,7 +158,7 @@ impl Holder {
         sleep((began + RETRY_PAUSE).saturating_sub(now()));
     }
 
-    /// Prints a warning if this holder may still have the lock afterwards.
+    /// Releases the lock. Prints a warning if this holder may still have the lock afterwards.
     pub(super) fn release(&self, token: u64) {
         let path = format!("{}?holder={}&token={token}", self.path(), self.identity.id);
         let attempt = || match self.send(Request::delete(&path, REQUEST_TIMEOUT))? {
@@ -177,7 +182,8 @@ pub(super) fn print_later(message: String) {
     let _ = thread::Builder::new().spawn(move || print_stderr(&message));
 }
 
-/// Reads the response to a request that was `sent` at that time.
+/// Reads the response to a request that was `sent` at that time. The lease counts from then, because the voters may
+/// have started it at any later moment.
 pub(super) fn parse_grant(answer: Answer, sent: Duration) -> Result<Grant, String> {
     let body = answer.done().map_err(|failure| failure.message)?.body;
     let lock: Lock = serde_json::from_value(body)

@@ -1,20 +1,21 @@
 //! The signals that `rumord lock` passes on to its command.
 //!
-//! A signal is forwarded after 100 ms, to the descendants that did not get it from its sender. One that was sent to
-//! the whole process group is not forwarded to processes that started after it, or up to 100 ms before it, so that a
-//! shell's `trap` can run its cleanup commands undisturbed.
+//! The wrapper is the `rumord lock` process itself, and the guard is its child that runs the command. This file
+//! collects the signals. The rules below are applied by those two.
+//!
+//! A signal is forwarded after `SETTLE`, to the descendants that did not get it from its sender. If it went to the
+//! whole process group, a shell's `trap` may already be running cleanup commands. Such a signal is therefore not
+//! forwarded to processes that started after it (see `HEAD_START`).
 //!
 //! If Ctrl-C kills the command, descendants that ignore SIGINT get SIGTERM, and the wrapper dies from SIGINT, which
 //! ends the calling script. A command outside the process group, such as `timeout`, keeps running while the group is
 //! suspended. Ignored signals stay ignored, except SIGCHLD and SIGPIPE.
 //!
-//! A signal during the wait for the lock ends it, normally within a second, and any grant is released. A second
-//! signal exits at once.
+//! A signal during the wait for the lock ends the wait, normally within a second, and any grant is released. After a
+//! second signal, the wrapper exits at once.
 //!
 //! SIGHUP, SIGINT, SIGQUIT and SIGTERM cut `--min-hold` short. If the command is still running, SIGINT and SIGQUIT do
 //! so only if it then fails, and SIGHUP only if it kills the command.
-//!
-//! The wrapper is the `rumord lock` process itself, and the guard is its child that runs the command.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -50,7 +51,7 @@ pub(super) struct Burst {
     pub(super) sent: Duration,
 }
 
-/// The forwarded signal that arrived last. It is visible without delay.
+/// The number of the forwarded signal that arrived last, or 0 for none. Unlike a `Burst`, it is visible without delay.
 #[derive(Clone, Default)]
 pub(super) struct Latest(Arc<AtomicUsize>);
 
@@ -63,7 +64,8 @@ impl Latest {
 
 /// Calls `on_signals`, on another thread, with each burst of forwarded signals.
 pub(super) fn watch(on_signals: impl Fn(Burst) + Send + 'static) -> io::Result<Latest> {
-    // If SIGCHLD stayed ignored, the kernel would discard exit statuses, also in the guard.
+    // This process may have inherited SIGCHLD as ignored. The kernel would then discard the exit statuses of children,
+    // also in the guard. Any handler undoes that, so the flag is never read.
     flag::register(SIGCHLD, Arc::default())?;
     let latest = Latest::default();
     let mut signals = catch(&FORWARDED)?;

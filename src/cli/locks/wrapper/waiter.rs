@@ -19,6 +19,7 @@ pub(super) enum Refusal {
     Held(String),
     /// A later request may succeed. This one may have been granted unnoticed.
     Unavailable(String),
+    /// Another request would fail in the same way.
     Permanent(String),
 }
 
@@ -34,12 +35,13 @@ pub(super) struct Waiter<'a> {
     holder: &'a Holder,
     ttl: Duration,
     value: &'a str,
-    /// The time to give up, if there is one.
+    /// The time to give up, as a time since boot, if there is one.
     deadline: Option<Duration>,
     signal: &'a Latest,
-    /// Whether the agent has accepted the credentials before.
+    /// Whether the agent has ever answered without rejecting the request as invalid or unauthorised.
     was_admitted: bool,
-    /// The token of a grant that could not be used, but may still be in force.
+    /// The fencing token of a grant that arrived late and could not be renewed. It may still be in force, so it is
+    /// released if the wait fails.
     unused: Option<u64>,
 }
 
@@ -73,9 +75,10 @@ impl<'a> Waiter<'a> {
     }
 
     fn keep_trying(&mut self) -> Result<Grant, Refusal> {
+        // How long the agent may block one request. Signals are noticed only between requests, so rounds stay short.
         let mut round = FIRST_ROUND;
         let mut reported = None;
-        let mut is_repeat = false;
+        let mut is_recovery_attempt = false;
         loop {
             let began = now();
             let refusal = match self.attempt(round.min(self.remaining())) {
@@ -83,20 +86,21 @@ impl<'a> Waiter<'a> {
                 result => return result,
             };
             if self.gives_up() {
-                if is_repeat || matches!(refusal, Refusal::Held(_)) {
+                if is_recovery_attempt || matches!(refusal, Refusal::Held(_)) {
                     return Err(refusal);
                 }
-                // The failed request may have been granted, and that grant would keep the job from running on any host.
-                // One more request with the same holder id recovers it.
-                is_repeat = true;
+                // The failed request may have been granted unnoticed. Nobody could then run the command, on any host,
+                // until that lease ends. One more request with the same holder id recovers the grant.
+                is_recovery_attempt = true;
                 continue;
             }
-            is_repeat = false;
+            is_recovery_attempt = false;
 
             if reported.as_ref() != Some(&refusal) {
                 print_stderr(&format!("waiting: {}", refusal.reason()));
             }
 
+            // A request that is refused at once must not cause a busy loop.
             sleep((began + RETRY_PAUSE.min(round)).saturating_sub(now()));
             // A signal may have arrived during the pause. After `Unavailable`, the loop goes on to recover a grant.
             if matches!(refusal, Refusal::Held(_)) && self.signal.get().is_some() {
@@ -133,7 +137,7 @@ impl<'a> Waiter<'a> {
                 self.unused = None;
                 Refusal::Held(answer.problem())
             }
-            // The token is probably being rotated.
+            // The credentials have worked before, so the API token is probably being rotated.
             401 | 403 if self.was_admitted => Refusal::Unavailable(answer.problem()),
             429 | 500.. => Refusal::Unavailable(answer.problem()),
             _ => {
@@ -149,7 +153,8 @@ impl<'a> Waiter<'a> {
         Err(refusal)
     }
 
-    /// Renews a grant that arrived late, because the wait counts against its lease.
+    /// Renews a grant that is already due for renewal when it arrives. Its lease counts from the sending of the
+    /// request, so the time in the queue has used up part of it. After a signal, the grant will only be released.
     fn refresh(&mut self, mut grant: Grant) -> Result<Grant, Refusal> {
         if now() >= grant.lease.renew_at() && self.signal.get().is_none() {
             match self.holder.renew(grant.token) {

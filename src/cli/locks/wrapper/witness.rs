@@ -20,7 +20,7 @@ use super::signals;
 const ANSWER_TIMEOUT_MIN: Duration = Duration::from_secs(2);
 const ANSWER_TIMEOUT_MAX: Duration = Duration::from_secs(10);
 
-/// A set of signal numbers.
+/// A set of signal numbers, with one bit for each.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Seen(u64);
 
@@ -42,8 +42,9 @@ impl Witness {
         let (socket, other) = UnixStream::pair()?;
         let timeout = (ttl / 4).clamp(ANSWER_TIMEOUT_MIN, ANSWER_TIMEOUT_MAX);
         socket.set_read_timeout(Some(timeout))?;
-        // The name differs, so that signalling `rumord` by name does not look like a group signal. The two words `none`
-        // stand in for the lock's name and the command, which the parser requires.
+        // The witness gets another name. Otherwise a user who signals `rumord` by name would hit it too, which would
+        // look like a signal to the group. The two words `none` stand in for the lock's name and the command, which the
+        // parser requires.
         let process = Command::new(OWN_PROGRAM)
             .arg0("signal-witness")
             .args(["lock", "--witness", "none", "--", "none"])
@@ -56,7 +57,8 @@ impl Witness {
         Ok(witness)
     }
 
-    /// The signals since the last call. After an error, the witness must not be asked again.
+    /// The signals since the last call. The question is any one byte. After an error, the witness must not be asked
+    /// again, because its late answer would be taken for the next one.
     pub(super) fn ask(&mut self) -> io::Result<Seen> {
         let mut answer = [0; 8];
         self.socket.write_all(&[0])?;

@@ -1,7 +1,7 @@
-//! Removes many members with one request each, because agents of every version support that.
+//! Removes many members. Each gets requests of its own, because agents of every version support that.
 //!
 //! All members are removed before any confirmation is awaited, so that a peer which does not confirm
-//! delays no removal. Each round reads the table again and keeps the members that have come back.
+//! delays no removal. Each round reads the table again and spares the members that have come back.
 
 use std::collections::HashMap;
 use std::thread;
@@ -30,7 +30,7 @@ pub(super) enum Stage {
     Forgotten,
     /// All alive members have removed it.
     Confirmed,
-    /// The member is running, so it stays.
+    /// The member is running, so it stays. This stage is last, so that it counts as finished whatever the goal.
     Kept,
 }
 
@@ -48,7 +48,8 @@ pub(super) struct Batch {
 
 /// The reason why a removal has not finished.
 enum Delay {
-    Running(String),
+    /// The agent is probing the member, or waiting for confirmations.
+    InProgress(String),
     /// The agent is busy, isolated or not ready.
     Refused(String),
 }
@@ -88,18 +89,18 @@ impl Batch {
         let mut advanced_at = Instant::now();
         let mut has_warned = false;
 
-        while let before @ 1.. = self.short_of(goal) {
+        while let left_before @ 1.. = self.short_of(goal) {
             let delay = self.round(goal, client, arguments.force)?;
             let left = self.short_of(goal);
             let remaining = count(left, "removal");
             progress.set_message(format!("{remaining} unfinished"));
             // If a removal has finished in this round, the timeout starts again and the next round follows at once.
-            let Some(delay) = delay.filter(|_| left == before) else {
+            let Some(delay) = delay.filter(|_| left == left_before) else {
                 advanced_at = Instant::now();
                 continue;
             };
 
-            let (Delay::Running(reason) | Delay::Refused(reason)) = &delay;
+            let (Delay::InProgress(reason) | Delay::Refused(reason)) = &delay;
             let stalled = advanced_at.elapsed();
             if stalled >= arguments.timeout {
                 let timeout = humantime::format_duration(arguments.timeout);
@@ -117,6 +118,7 @@ impl Batch {
         Ok(())
     }
 
+    /// The number of removals that have not reached `goal`.
     fn short_of(&self, goal: Stage) -> usize {
         self.removals
             .iter()
@@ -162,6 +164,7 @@ impl Removal {
         current: Option<&Member>,
         force: bool,
     ) -> Result<Option<Delay>, Failure> {
+        // A higher generation means that the member has restarted since it was selected.
         let has_returned = |row: &Member| {
             row.generation > self.member.generation || !matches!(&*row.status, "dead" | "left")
         };
@@ -170,14 +173,16 @@ impl Removal {
             return Ok(None);
         }
 
-        // Force is used only for the first request, and only if the cluster has not confirmed the death. Other members
-        // need none, and without it the agent keeps one that returns just now.
+        // `--force` matters only for a death that the cluster has not confirmed: the agent knows the member only from
+        // its data directory, or shows it as dead only because the agent itself is isolated. Any other member is
+        // removed without force, so that the agent keeps it if it returns just now. Only the first request is forced,
+        // because a second one would remove a member that has come back.
         let is_unconfirmed = |row: &Member| is_stored(row) || row.isolated_verdict;
         let force = force && self.stage == Stage::Selected && current.is_some_and(is_unconfirmed);
         let answer = request_removal(client, &self.member.name, force)?;
 
         match answer.status {
-            // The member's record has expired, which happens on every member without a removal.
+            // The record has expired in the meantime. It expires on all other members too, so nothing is left to await.
             404 => self.stage = Stage::Confirmed,
             // The member has answered the agent's probe.
             409 => self.stage = Stage::Kept,
@@ -187,10 +192,11 @@ impl Removal {
                 let (stage, reason) = match progress.complete {
                     Some(true) => (Stage::Confirmed, describe(&progress)),
                     Some(false) => (Stage::Forgotten, describe(&progress)),
+                    // `complete` is absent until the removal is being gossiped.
                     None => (Stage::Probing, PROBING.into()),
                 };
                 self.stage = stage;
-                return Ok(Some(Delay::Running(reason)));
+                return Ok(Some(Delay::InProgress(reason)));
             }
         }
         Ok(None)

@@ -15,9 +15,11 @@ use crate::cli::service::discovery::{self, Cursor, Lookup};
 use crate::cli::service::list::PATH;
 use crate::member::{Check, Health, NodeName};
 
-/// The wait time while the count can change without ending a blocking query. That happens when a suspect member
-/// recovers whose instances were still offered (`keep_suspects`), or when an instance changes that lookups avoid for
-/// its faulty link.
+/// The wait time while the count can change unnoticed. A blocking lookup ends only when the instances that it offers
+/// change, which misses two cases:
+///
+/// - A suspect member recovers. With the setting `keep_suspects`, its instances were offered all along.
+/// - An instance changes that lookups leave out, because its member has a faulty network link.
 const SHORT_WAIT: Duration = Duration::from_millis(500);
 /// Maximum number of failing instances described in a message.
 const FAILURES_NAMED: usize = 5;
@@ -85,6 +87,7 @@ impl Condition {
             wait
         };
 
+        // A lookup returns the instances that discovery offers to clients.
         let offered = match tally.cursor.next(client, &selection, wait)? {
             Lookup::Found(_, list) => self.with_id(list),
             Lookup::Refused(reason) => {
@@ -97,6 +100,7 @@ impl Condition {
         let absent = absent_members(client, &offered)?;
         let counted = offered.iter().filter(|instance| counts(instance, &absent));
         let mut healthy = BTreeSet::from_iter(counted.map(key));
+        // An instance that is offered but not counted may begin to count without changing the lookup.
         tally.may_miss_changes = healthy.len() < offered.len();
 
         if healthy.len() < self.healthy {
@@ -150,8 +154,8 @@ impl Condition {
     }
 }
 
-/// Whether the instance's member is alive. An instance in `doubt` is offered only for lack of others, so it does not
-/// count.
+/// Whether the instance counts, which requires an alive member. An instance with a `doubt`, such as one that the agent
+/// cannot reach, is offered only for lack of others, so it does not count.
 fn counts(instance: &Instance, absent: &Absent) -> bool {
     instance.doubt.is_none() && !absent.contains_key(&*instance.member)
 }
@@ -162,7 +166,8 @@ fn key(instance: &Instance) -> (String, String) {
 
 /// Says why too few of `all` matching instances count.
 fn find_cause(mut all: Vec<Instance>, absent: &Absent) -> String {
-    // Failures come before drains, because the list may be cut.
+    // The list may be cut, so failing instances, which have the highest `rank`, go before those that were drained on
+    // purpose.
     all.sort_by_key(|instance| std::cmp::Reverse(instance.rank));
 
     let mut failures = Vec::from_iter(all.iter().filter_map(|instance| failure(instance, absent)));

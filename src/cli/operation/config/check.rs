@@ -1,9 +1,11 @@
 //! Checks configuration files in the environment in which the agent will read them.
 //!
-//! The unit is the installed `rumord.service`. If it reads these files, the check also finds the files that its user
-//! cannot read. Any other file is a draft, which is checked on its own but may take its secrets, its data directory and
-//! `insecure` from the caller's environment or the unit's. A draft needs a gossip key like an agent, unless it is a
-//! fragment: a file that only defines services, checks, tags or handlers.
+//! The *unit*, or the service, is systemd's installed `rumord.service`. If the given files are the ones that it reads,
+//! they are checked with its flags and variables, and its user must be able to read everything that they name.
+//!
+//! Any other file is a *draft*. It is checked on its own, but may take its secrets, its data directory and `insecure`
+//! from the caller's environment or the unit's. A draft needs a gossip key like an agent, unless it is a *fragment*: a
+//! file that only defines services, checks, tags or handlers.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -30,36 +32,39 @@ pub(super) fn examine(
     paths: &[PathBuf],
     unit: &Unit,
 ) -> Result<(Vec<String>, AgentConfig), Failure> {
-    let of_unit = |name: &str| unit.variable(name).map(OsString::from);
-    let is_of_unit = unit.reads(paths);
+    let unit_variable = |name: &str| unit.variable(name).map(OsString::from);
+    let is_read_by_unit = unit.reads(paths);
 
-    let mut config = if is_of_unit {
-        let mut config = AgentConfig::check(paths, &unit.flags(), of_unit)?;
+    let mut config = if is_read_by_unit {
+        let mut config = AgentConfig::check(paths, &unit.flags(), unit_variable)?;
         check_key(&config, paths)?;
         config.warnings.extend(unit_problems(unit, &config, paths));
         config
     } else {
         let flags = unit.flags();
-        let of_host = |name: &str| {
+        // A draft may take only secrets, certificates, the data directory and `insecure` from this host. The caller's
+        // environment comes first, then the unit's flags, then its variables.
+        let host_variable = |name: &str| {
             let of_flag = || flags.overriding(name).map(OsString::from);
             is_host_variable(name).then(|| {
                 std::env::var_os(name)
                     .or_else(of_flag)
-                    .or_else(|| of_unit(name))
+                    .or_else(|| unit_variable(name))
             })?
         };
         // A pipe can be read only once, so it gets only the attempt with this host's variables.
         if paths.iter().any(|path| is_special(path) && !path.is_dir()) {
-            check_draft(paths, of_host)?
+            check_draft(paths, host_variable)?
         } else {
-            check_draft(paths, |_| None).or_else(|_| check_draft(paths, of_host))?
+            check_draft(paths, |_| None).or_else(|_| check_draft(paths, host_variable))?
         }
     };
     config.warnings.extend(secret_problems(unit, &config));
 
     // A draft may get its cluster's name from a flag that is not known here. Its data directory is then not checked,
     // because the name stored there would seem to be the wrong one.
-    if !is_of_unit && config.cluster == "default" {
+    let has_default_cluster_name = config.cluster == "default";
+    if !is_read_by_unit && has_default_cluster_name {
         config.data_dir = None;
     }
 
@@ -67,6 +72,7 @@ pub(super) fn examine(
     // systemd's copies of credentials exist only while the service runs. Their sources have been checked instead.
     warnings.retain(|warning| !unit.credentials().any(|(copy, _)| mentions(warning, &copy)));
 
+    // The certificates are examined at those sources too.
     let files = unit.with_sources(config.http_security.clone());
     warnings.extend(
         Expiry::of(&files)
@@ -83,7 +89,7 @@ fn check_draft(
     env: impl Fn(&str) -> Option<OsString>,
 ) -> Result<AgentConfig, Failure> {
     let mut config = AgentConfig::check(paths, &Flags::default(), env)?;
-    // The key belongs to the file that a fragment extends.
+    // A fragment needs no gossip key, because that belongs in the file that it extends.
     config.insecure |= config.is_fragment;
     check_key(&config, paths)?;
     Ok(config)
@@ -117,6 +123,7 @@ fn with_failed_steps(config: &AgentConfig, mut warnings: Vec<String>) -> Vec<Str
     // A file that this user cannot read is no problem, because the agent may run as another user.
     for problem in start_problems(config).filter(|problem| !problem.is_about_access()) {
         let problem = problem.to_string();
+        // Such a message starts with the path of its file.
         let file = problem.split(": ").next().unwrap_or_default();
         if !warnings.iter().any(|warning| mentions(warning, file)) {
             warnings.push(problem);
@@ -125,7 +132,8 @@ fn with_failed_steps(config: &AgentConfig, mut warnings: Vec<String>) -> Vec<Str
     warnings
 }
 
-/// Whether `warning` is about `path`, and not about a longer path that starts with it.
+/// Whether `warning` is about `path`, and not about a longer path that starts with it. In a warning, a path ends with
+/// a quote or a colon.
 fn mentions(warning: &str, path: &str) -> bool {
     warning.contains(&format!("{path}\"")) || warning.contains(&format!("{path}:"))
 }
@@ -142,6 +150,7 @@ fn unit_problems(unit: &Unit, config: &AgentConfig, paths: &[PathBuf]) -> Vec<St
         }
     }
 
+    // A file with a source is a credential, which systemd copies for the service's user.
     for file in config.secrets().chain(paths) {
         if unit.source_of(file).is_none()
             && let Some(user) = unit.user_who_cannot_read(file)
@@ -174,10 +183,12 @@ fn secret_problems(unit: &Unit, config: &AgentConfig) -> Vec<String> {
         .into_iter()
         .flatten()
     {
+        // The agent refuses a secret that other users can access. systemd protects its own copies of credentials.
         if unit.source_of(file).is_none() {
             problems.extend(exposure(file).map(|error| error.to_string()));
         }
     }
+    // The key file must also be valid, and agree with the keyring that is saved in the data directory.
     if let Some(file) = &config.key_file {
         let source = unit.source_of(file).unwrap_or(file);
         problems.extend(foreign_start_problem(source, config.data_dir.as_deref()));

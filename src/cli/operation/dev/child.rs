@@ -20,7 +20,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub(super) struct Node {
     /// Its number in the cluster, from 0.
     pub(super) number: usize,
-    /// The node's ready line, once it has been printed.
+    /// The name and addresses that the node prints once it has started.
     pub(super) ready: Option<Ready>,
     process: Child,
     /// The node leaves when this pipe closes, which also happens if the parent dies.
@@ -33,12 +33,13 @@ pub(super) struct Plan<'a> {
     pub(super) number: usize,
     /// HTTP listen address.
     pub(super) http: SocketAddr,
-    /// The gossip address it joins through.
+    /// The node that it joins through. The first node has none.
     pub(super) join: Option<&'a Ready>,
 }
 
 impl Node {
-    /// Starts the node. Its output and its exit are reported through `sender`.
+    /// Starts the node. Its output and its exit are reported through `sender`. With `voter_dir` it is a voter, one of
+    /// the agents that grant locks, and keeps its data there. Other nodes store nothing.
     ///
     /// # Errors
     /// The process cannot be spawned.

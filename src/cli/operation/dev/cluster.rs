@@ -188,6 +188,7 @@ impl Cluster {
         let pid = node.pid();
         let how = match node.exited(Instant::now() + EXIT_TIMEOUT) {
             Some(status) => status.to_string(),
+            // Dropping `node` kills the process.
             None => "killed after it closed stdout".into(),
         };
         format!("n{} (pid {pid}) exited: {how}\n", child + 1)
