@@ -25,6 +25,7 @@ pub(super) struct ClientVerifier {
     by_any: Arc<dyn ClientCertVerifier>,
     /// Trusts only the listed CAs, and verifies all other certificates. `None` if no CA is listed.
     by_authorities: Option<Arc<dyn ClientCertVerifier>>,
+    /// Whether a client without a certificate is refused.
     is_mandatory: bool,
 }
 
@@ -47,6 +48,7 @@ impl ClientVerifier {
         };
         Ok(ClientVerifier {
             by_any: trusting(|_| true)?,
+            // Building a verifier fails if it has no roots.
             by_authorities: trusting(may_issue).ok(),
             listed,
             is_mandatory,

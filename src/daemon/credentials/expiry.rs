@@ -16,10 +16,12 @@ const NOTICE_SHARE: u32 = 5;
 /// Two weeks are enough to renew by hand, so a long-lived certificate warns no earlier.
 const NOTICE_MAX: Duration = Duration::from_hours(14 * 24);
 
-/// The certificates that clients depend on: the server's chain, and the client CA that lasts longest.
+/// The certificates that clients depend on: the server's chain, and the client CA that lasts longest. They are sorted
+/// by expiry.
 #[derive(Default, Debug)]
 pub(crate) struct Expiry(Vec<Validity>);
 
+/// The validity of one certificate. `until` is the first field, so the derived order is that of expiry.
 #[derive(PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Validity {
     until: SystemTime,
@@ -73,7 +75,7 @@ impl Validity {
     }
 
     fn all_in(file: Option<&PathBuf>) -> impl Iterator<Item = Self> {
-        // A pipe can be read only once.
+        // A pipe is skipped, because it can be read only once, and the TLS configuration needs that read.
         let found = file
             .filter(|path| !is_special(path))
             .and_then(|path| certificates(path).ok());

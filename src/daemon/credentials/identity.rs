@@ -1,4 +1,5 @@
-//! Derives a principal from a client certificate.
+//! Derives a *principal* from a client certificate: the name by which the token file grants the client scopes, and
+//! under which the history records its changes.
 
 use std::fmt::Write as _;
 
@@ -41,7 +42,8 @@ fn fingerprint(certificate: &[u8]) -> String {
 
 /// The first common name of a subject: a list of sets of attributes, each a type and a value.
 ///
-/// `x509_cert::name::Name` would refuse the whole subject if any attribute is a `UniversalString`.
+/// The DER is walked here, because `x509_cert::name::Name` would refuse the whole subject if any attribute is a
+/// `UniversalString`.
 fn common_name(subject: &[u8]) -> Option<&str> {
     let (_, value) = elements(subject, Tag::Set)
         .flat_map(|set| elements(set, Tag::Sequence))

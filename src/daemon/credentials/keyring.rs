@@ -1,8 +1,11 @@
 //! Loads gossip encryption keys from the operator's key file and from the saved keyring.
 //!
-//! A member uses exactly the keys of its own file, until a command changes the cluster's keys. From then on
-//! it uses the replicated keyring, and the file only lets it join. No file is ever turned into a change of that
-//! keyring, because a file may be stale, reverted or meant for another cluster.
+//! A member encrypts with its *primary* key, which is the first in a key file, and accepts all of its keys.
+//!
+//! It uses exactly the keys of its own file, until a `rumord keys` command changes the cluster's keys. From then on it
+//! uses the keyring that the cluster replicates, which it saves in its data directory, and the file only lets it join.
+//! No file is ever turned into a change of that keyring, because a file may be stale, reverted or meant for another
+//! cluster.
 
 pub(crate) mod key_file;
 
@@ -102,23 +105,23 @@ pub fn read(
     given: Option<(&Path, Keyring)>,
     ring_file: Option<&RingFile>,
 ) -> Result<Option<Loaded>, KeyringError> {
-    let kept = match ring_file {
+    let saved = match ring_file {
         Some(file) => file.read()?.map(|ring| (file, ring)),
         None => None,
     };
 
-    if let (Some((path, given)), Some((file, kept))) = (&given, &kept)
-        && !is_related(kept, given)
+    if let (Some((path, given)), Some((file, saved))) = (&given, &saved)
+        && !is_related(saved, given)
     {
         return Err(KeyringError::Conflict {
             path: path.to_path_buf(),
             given: given.primary_id(),
             ring: file.path().to_path_buf(),
-            kept: kept.primary_id(),
+            kept: saved.primary_id(),
         });
     }
 
-    let (source, ring) = match (&given, kept) {
+    let (source, ring) = match (&given, saved) {
         (_, Some((file, ring))) => (file.path().to_path_buf(), ring),
         (Some((path, ring)), None) => (path.to_path_buf(), ring.clone()),
         (None, None) => return Ok(None),
@@ -130,8 +133,10 @@ pub fn read(
     }))
 }
 
-/// Whether an agent starts with the `saved` keyring and a key file with the `given` keys. The file may have
-/// missed a rotation, or have edits that the keyring ignores.
+/// Whether the `saved` keyring and a key file with the `given` keys belong to one cluster, so that the agent may start.
+///
+/// They do if the keyring has or had the file's first key, because the file may have missed a rotation. They also do
+/// if they share any key, because the file may have edits that the keyring ignores.
 pub(crate) fn is_related(saved: &Keyring, given: &Keyring) -> bool {
     saved.knows(given.primary_id()) || given.keys().any(|key| saved.key(key.id()).is_some())
 }

@@ -82,7 +82,8 @@ pub(crate) fn without_url_secrets<'a>(
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-/// Reduces the URL in `word`, if there is one, to its scheme and host.
+/// Reduces the URL in `word`, if there is one, to its scheme and host. For example, `https://u:p@host/path?q` becomes
+/// `https://[hidden]@host?[hidden]`.
 fn shorten_url(word: &str) -> String {
     let is_punctuation = |character| ends_word(character) || ":,.;)'>".contains(character);
     let (trimmed, end) = word.split_at(word.trim_end_matches(is_punctuation).len());
@@ -151,6 +152,7 @@ impl Echoes {
             echoes.add(&text);
         }
         for (name, value) in &request.headers {
+            // These headers hold no secrets, and their values are ordinary text in a response.
             if ![ACCEPT, CONTENT_TYPE, HOST, USER_AGENT].contains(name) {
                 echoes.add(&String::from_utf8_lossy(value.as_bytes()));
             }
@@ -190,6 +192,7 @@ impl Echoes {
         if self.0.is_empty() {
             return;
         }
+        // Runs overlap, so they are read from a copy that the masking leaves intact.
         let original = body.to_vec();
         for (start, run) in runs(&original).enumerate() {
             if self.0.contains(&run) {

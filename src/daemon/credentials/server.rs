@@ -31,7 +31,7 @@ pub struct Credentials {
     tokens: ArcSwapOption<Tokens>,
     tls: ArcSwapOption<ServerConfig>,
     expiry: ArcSwap<Expiry>,
-    /// The certificates of `tls` in DER, for a [`Login`].
+    /// The certificates of `tls` in DER. A [`Login`] hands them to commands on this host, which then trust them.
     chain: ArcSwap<Option<Vec<Vec<u8>>>>,
     /// The token of root and of the agent's user. A node that is embedded in another program has none.
     pub(crate) admin: Option<AdminToken>,
@@ -69,8 +69,8 @@ impl Credentials {
         })
     }
 
-    /// Fails like [`load`](Self::load), but does not warn of short tokens. The check of the next start runs repeatedly,
-    /// and would fill the log.
+    /// Fails like [`load`](Self::load), but does not warn of short tokens. The running agent repeatedly checks whether
+    /// its next start would succeed, and the warnings would fill the log.
     pub(crate) fn check(files: &HttpSecurity) -> Result<(), CredentialError> {
         files.tokens.as_deref().map(Tokens::check).transpose()?;
         tls::server(files).map(drop)
@@ -113,7 +113,7 @@ impl Credentials {
     /// Starts using `contents`, and returns a message for each unusable file.
     pub(crate) fn replace(&self, contents: Contents) -> Vec<String> {
         let mut errors = Vec::new();
-        let mut keep = |what, error: CredentialError| {
+        let mut report = |what, error: CredentialError| {
             errors.push(format!(
                 "cannot reload the {what}, keeping the previous ones: {error}"
             ));
@@ -125,7 +125,7 @@ impl Credentials {
                 self.reloaded.notify_waiters();
             }
             Ok(None) => {}
-            Err(error) => keep("HTTP tokens", error),
+            Err(error) => report("HTTP tokens", error),
         }
         match contents.tls {
             Ok(Some(config)) => {
@@ -135,7 +135,7 @@ impl Credentials {
                 self.chain.store(contents.chain.into());
             }
             Ok(None) => {}
-            Err(error) => keep("TLS certificates", error),
+            Err(error) => report("TLS certificates", error),
         }
         errors
     }

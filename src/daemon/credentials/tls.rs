@@ -14,7 +14,7 @@ use crate::connector::tls::verifier::TrustStore;
 use crate::connector::tls::{self, provider};
 use crate::system::secret_file::CredentialError;
 
-/// The usual location of the system's CA certificates.
+/// The usual location of the system's CA certificates. It only names them in errors.
 const SYSTEM: &str = "/etc/ssl/certs";
 
 /// The files that configure an HTTPS client.
@@ -22,7 +22,7 @@ const SYSTEM: &str = "/etc/ssl/certs";
 pub(crate) struct ClientFiles<'a> {
     /// The trusted CA certificates; `None` uses the system's.
     pub(crate) ca: Option<&'a Path>,
-    /// The local server, whose certificate is then trusted under any address.
+    /// The certificates of the agent on this host. Its own is then *pinned*: trusted under any address.
     pub(crate) server: Option<&'a Login>,
     /// The client certificate and its private key.
     pub(crate) own: Option<(&'a Path, &'a Path)>,
@@ -59,7 +59,8 @@ pub(super) fn server(files: &HttpSecurity) -> Result<Option<Arc<ServerConfig>>, 
 /// A warning about a file of client CAs with which no client can connect.
 pub(crate) fn client_ca_problem(files: &HttpSecurity) -> Option<CredentialError> {
     let path = files.client_ca.as_deref().filter(|path| path.is_file())?;
-    let verifier = ClientVerifier::new(certificates(path).ok()?, true, &provider()).ok()?;
+    let is_mandatory = true;
+    let verifier = ClientVerifier::new(certificates(path).ok()?, is_mandatory, &provider()).ok()?;
     let problem = "admits no client, because it contains neither a CA nor a valid self-signed \
                    client certificate; add the certificate of the CA that issues the clients' ones";
     (!verifier.admits_anybody()).then(|| CredentialError::new(path, problem))
@@ -102,6 +103,7 @@ fn trusting(roots: TrustStore, files: ClientFiles<'_>) -> Result<ClientConfig, C
 }
 
 fn trust_store(files: ClientFiles<'_>) -> Result<TrustStore, CredentialError> {
+    // The chain starts with the local server's own certificate. It is empty for any other server.
     let chain = files.server.map(Login::certificates).unwrap_or_default();
     let roots = match files.ca {
         Some(path) => certificates(path)?,

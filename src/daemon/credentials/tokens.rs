@@ -1,6 +1,7 @@
 //! The token file, whose lines are `NAME:TOKEN [SCOPE...]` or `certificate PATTERN SCOPE...`.
 //!
-//! The name is the client's *principal*: its identity in the history and for idempotency keys.
+//! The name is the client's *principal*: its identity in the history and for idempotency keys. A *scope* is a
+//! part of the API, such as `read` or `services:web`. A token without scopes has full rights.
 
 use std::fmt;
 use std::path::Path;
@@ -47,13 +48,13 @@ impl Tokens {
     /// Reports unsafe permissions or the first invalid line, without quoting it.
     pub fn read(path: &Path) -> Result<Self, CredentialError> {
         let text = read_text(path, Access::Owner, FILE_BYTES_MAX)?;
-        let (mut tokens, weak) = parse(path, &text)?;
+        let (mut tokens, first_weak_line) = parse(path, &text)?;
         tokens.operator = if path.is_file() {
             operator_in(&text)
         } else {
             None
         };
-        if let Some(line) = weak {
+        if let Some(line) = first_weak_line {
             let file = path.display();
             tracing::warn!(
                 %file, line,
@@ -136,8 +137,8 @@ pub(crate) fn of_client(path: &Path) -> Result<Secret, CredentialError> {
     };
     let token = match entry(line) {
         Ok((_, token, _)) => Ok(token),
-        // A bare token may contain a colon too. If the line is not valid as one either, it was probably meant as an
-        // entry.
+        // The line is no valid `NAME:TOKEN`, but a bare token may contain a colon too. If it is no valid bare token
+        // either, it was probably meant as `NAME:TOKEN`, so that error is reported.
         Err(problem) if line.contains(':') => check(line).or(Err(problem)),
         Err(_) => check(line),
     };
@@ -154,7 +155,7 @@ fn operator_in(text: &str) -> Option<Secret> {
     let entries = lines(text).filter_map(|(_, line)| entry(line).ok());
     let is_limited = |scopes: &Scopes| scopes.require(Scope::Admin).is_err();
     let (_, token, _) =
-        // `min_by_key` returns the first of equal entries.
+        // Full rights (`false`) sort before limited ones, and `min_by_key` returns the first of equal entries.
         entries.min_by_key(|(.., scopes)| scopes.as_ref().is_some_and(is_limited))?;
     Some(Secret::new(token))
 }

@@ -34,7 +34,7 @@ const REPEAT_TIME: Duration = Duration::from_secs(10);
 /// A description may quote a client's input, so it is cut to a few lines.
 const DETAIL_CHARS_MAX: usize = 300;
 
-/// The default only writes log lines.
+/// A handle for recording changes. The default one has no store, and so writes log lines but no notes.
 #[derive(Clone, Default)]
 pub(crate) struct History(Option<Arc<Recorder>>);
 
@@ -46,7 +46,7 @@ struct Recorder {
     address_problem: watch::Sender<Option<Problem>>,
 }
 
-/// Records the changes of one client.
+/// Records the changes that one client of the HTTP API makes.
 #[derive(Clone)]
 pub(crate) struct Audit {
     pub(crate) history: History,
@@ -82,6 +82,8 @@ impl Audit {
         self.write(service, Vec::new(), peer, detail);
     }
 
+    /// Logs and notes a change. It concerns one `service`, all `services` of this host, another member (`peer`), or
+    /// none of these.
     fn write(
         &self,
         service: Option<&str>,
@@ -135,6 +137,7 @@ impl History {
         recorder.review_start(metrics);
 
         let history = History(Some(Arc::clone(&recorder)));
+        // A stall is a time in which this process did not run, as on a paused VM.
         let mut stalls = metrics.stalls.subscribe();
         let metrics = Arc::clone(metrics);
         let mut snapshot = node.snapshot();
@@ -150,7 +153,8 @@ impl History {
                 recorder.review_paths(&snapshot, &mut broken);
                 recorder.on_address(address.review(&snapshot));
 
-                // Pauses and crashes that are planned, as during maintenance, must not count as a problem later.
+                // Planned pauses and crashes, as during maintenance, are dropped now, so that they do not count as a
+                // problem once it has ended. This symptom's excuses depend on no incidents, so empty ones suffice.
                 metrics.incidents().excuse(|name| {
                     let member = snapshot.member(name.as_str());
                     member.is_some_and(|member| {
@@ -158,6 +162,7 @@ impl History {
                     })
                 });
 
+                // A problem of the certificates is logged when it appears or changes.
                 let expiry = credentials.expiry().problem();
                 if expiry != logged_expiry
                     && let Some(problem) = &expiry
@@ -220,13 +225,15 @@ impl Recorder {
 
     fn append(&self, note: Note) {
         self.store.add_note(Note {
+            // The history shows the note after the latest entry of the event log.
             after: self.node.events().head(),
             time: timestamp(SystemTime::now()),
             ..note
         });
     }
 
-    /// Records how the previous run ended, and counts the crashes of earlier runs.
+    /// Records how the previous run ended. The metrics start empty, so it also gives them the crashes within `WINDOW`,
+    /// from which a crash loop is recognized.
     fn review_start(&self, metrics: &Metrics) {
         let local = self.node.snapshot().local.clone();
         let crashes = self
@@ -236,6 +243,7 @@ impl Recorder {
         let ages = crashes
             .filter_map(|note| humantime::parse_rfc3339(&note.time).ok()?.elapsed().ok())
             .filter(|&age| age < WINDOW);
+        // A crash of the previous run has no note yet, and counts as happening now.
         for age in ages.chain(self.store.has_crashed.then_some(Duration::ZERO)) {
             let at = Instant::now().checked_sub(age).unwrap_or_else(Instant::now);
             metrics.incidents().add(at, Incident::Crash(local.clone()));
@@ -269,7 +277,8 @@ impl Recorder {
         self.append(self.note(api::AGENT_STALLED, detail));
     }
 
-    /// Records the differences between the paths that were `broken` and those that are now.
+    /// Records the paths that have broken or been repaired since the last review, and updates `broken`. A broken path
+    /// is a pair of members of which the first (the observer) cannot fully reach the second (the subject).
     fn review_paths(
         &self,
         snapshot: &Snapshot,

@@ -4,6 +4,10 @@
 //!
 //! A leaving agent *withdraws* its own instances. It still lists one if the service has no other, because its clients
 //! keep their last answer while it is away.
+//!
+//! Except for `datacenters`, a read can be a *blocking query*, which waits until the result differs from the client's.
+//! Each handler names the `Topic` whose changes can affect its result, and renders it from a `Reading`: the request's
+//! parameters, applied to one view of the catalog.
 
 use std::cell::OnceCell;
 
@@ -90,14 +94,17 @@ async fn services(lookup: TaggedLookup) -> Answer {
                     instance.host.ip,
                     instance.indexed.id(),
                 );
+                // This writes nothing, but a change of these values ends a blocking query.
                 output.depend_on((identity, instance.version(), instance.is_withdrawn()));
             }
             is_kept
         });
         error.into_inner().map_or(Ok(()), Err)?;
-        // The list denies every service that it lacks. It may be wrong if it is empty, or while restarting peers are
-        // missing.
-        reading.vouch(services.is_empty() || reading.awaits_restarts)?;
+
+        // Clients conclude that a service which is not listed does not exist. That is in doubt if the list is empty, or
+        // while restarting peers are missing. `vouch` then fails unless this node knows the whole cluster.
+        let may_lack_services = services.is_empty() || reading.awaits_restarts;
+        reading.vouch(may_lack_services)?;
         output.json(&services)
     });
     answer.await
@@ -178,8 +185,11 @@ fn find_node<'a>(reading: &Reading<'a>, name: &str) -> Result<NodeServicesJson<'
     reading.refuse_if_host_withdrawn(name)?;
 
     let host = reading.catalog.host(name);
-    // A node whose metadata has not arrived would wrongly appear to have no services.
-    reading.vouch(host.is_none_or(|host| host.member.metadata.is_none()))?;
+    // `vouch` fails the request if this node's view is too incomplete to call the host absent or empty. A host whose
+    // metadata has not arrived appears to have no services.
+    let seems_absent_or_empty = host.is_none_or(|host| host.member.metadata.is_none());
+    reading.vouch(seems_absent_or_empty)?;
+    // A host that does not match `node-meta` is treated as unknown.
     let host = reading.hosts_among(host.into_iter())?.pop();
 
     let mut services = Vec::new();

@@ -1,6 +1,6 @@
 //! `/v1/coordinate`: network coordinates, from which clients estimate round-trip times.
 //!
-//! A change of coordinates never ends a blocking query.
+//! A *blocking query* waits until the result differs from the client's. A change of coordinates never ends one.
 
 use axum::http::StatusCode;
 use serde::Serialize;
@@ -78,6 +78,7 @@ async fn node(name: Named, lookup: Lookup) -> Answer {
             let detail = format!("unknown node {name:?}; GET /v1/catalog/nodes lists the nodes");
             ApiError::new(StatusCode::NOT_FOUND, detail)
         })?;
+        // The list is empty if the host does not match `node-meta`.
         let host = reading.hosts_among([host].into_iter())?.pop();
         output.list(
             reading
@@ -85,8 +86,10 @@ async fn node(name: Named, lookup: Lookup) -> Answer {
                 .select(host.and_then(|host| entry(reading, host))),
         )
     };
+    // A blocking query watches the same rendering, but runs it without coordinates, so their drift does not show.
+    let watched = render.clone();
     lookup
-        .answer_with_coordinates(Topic::Hosts, render.clone(), render)
+        .answer_with_coordinates(Topic::Hosts, watched, render)
         .await
 }
 
@@ -106,6 +109,7 @@ fn entry<'a>(reading: &Reading<'_>, host: Host<'a>) -> Option<EntryJson<'a>> {
         coord: CoordinateJson {
             vec,
             error: coordinate.error(),
+            // Consul adds this term to its estimates. rumord's coordinates have none.
             adjustment: 0.0,
             height: coordinate.height(),
         },

@@ -1,4 +1,7 @@
 //! OpenAPI descriptions that several routes share.
+//!
+//! The descriptions of catalog reads build on each other. Each adds parameters to the one before: `filterable_doc`,
+//! `blocking_doc`, `filtered_doc` (`node-meta`), `sorted_doc` and `instances_doc`.
 
 use serde_json::json;
 
@@ -86,6 +89,7 @@ pub(super) fn with_tag(operation: Operation) -> Operation {
     )
 }
 
+/// Adds `dc`. The status 500 for an unknown datacenter is Consul's.
 pub(super) fn with_datacenter(operation: Operation) -> Operation {
     operation
         .query("dc", string(), "The cluster name, ignoring case.")

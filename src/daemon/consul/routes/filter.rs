@@ -1,11 +1,11 @@
 //! Consul's `filter` expressions, evaluated on the JSON of each result.
 //!
 //! A selector that passes through a list selects every element, and a comparison holds if it holds
-//! for any of them.
+//! for any of them. For example, `Checks.Status == critical` holds if any check is critical.
 //!
-//! An unknown selector causes an error only if there is a result to filter. `Connect` and `Proxy` are always false or
-//! empty. Values are case-sensitive, and `\d`, `\s`, `\w` and `\b` apply only to ASCII. An expression has at most 16
-//! levels of nesting.
+//! An unknown selector causes an error only if there is a result to filter. The fields of Consul's service mesh,
+//! `Connect` and `Proxy`, are always false or empty. Values are case-sensitive. Regular expressions follow Go, where
+//! `\d`, `\s`, `\w` and `\b` apply only to ASCII.
 
 mod probe;
 
@@ -34,6 +34,7 @@ pub(super) enum Filter<P = String> {
 
 #[derive(Debug)]
 pub(super) struct Comparison<P = String> {
+    /// The path to the field, such as `["Service", "Meta", "v"]`.
     selector: Vec<String>,
     negated: bool,
     test: Test<P>,
@@ -141,7 +142,9 @@ fn operand(input: &mut &str, depth: usize) -> ModalResult<Filter> {
     .parse_next(input)
 }
 
+/// `SELECTOR TEST`, such as `Service.Tags contains green`, or the reversed form `green in Service.Tags`.
 fn comparison(input: &mut &str) -> ModalResult<Comparison> {
+    // Each alternative of `test` yields the pair `(negated, test)`.
     let equality = alt((symbol("==").value(false), symbol("!=").value(true)));
     let test = alt((
         (equality, literal.map(Test::Equals)),
@@ -183,6 +186,7 @@ fn selector(input: &mut &str) -> ModalResult<Vec<String>> {
 
 /// A value that is bare, in backquotes, or in double quotes with escapes.
 fn literal(input: &mut &str) -> ModalResult<String> {
+    // The parser only finds the end of a quoted value. Its escapes are those of JSON, so `serde_json` decodes them.
     let character = alt((preceded('\\', any), none_of('"')));
     let quoted = ('"', repeat(0.., character).map(|()| ()), '"')
         .take()

@@ -1,8 +1,9 @@
 //! `/v1/health`: instances and checks across the cluster.
 //!
-//! Instances have *tiers*, which rank the confidence that they run, and only the best tier gets traffic. Clients
-//! without `passing` choose instances themselves, so one that should get no traffic is listed as *bypassed*, with a
-//! further critical check.
+//! Instances have *tiers*, which rank the confidence that they run, and only the best tier gets traffic. With the
+//! query parameter `passing`, the agent lists only the instances that should get it. Clients that omit `passing` choose
+//! by the checks themselves, so an instance that should get no traffic is listed as *bypassed*, with a further critical
+//! check.
 //!
 //! A leaving agent *withdraws* its own instances. It still lists one if the service has no better, because its clients
 //! keep their last answer while it is away.
@@ -52,7 +53,7 @@ async fn service(name: Named, lookup: ServiceLookup) -> Answer {
     answer.await
 }
 
-/// The selected instances of the service `name`, each with whether others take its traffic.
+/// The selected instances of the service `name`, each with whether it is bypassed.
 fn entries<'a>(reading: &Reading<'a>, name: &str) -> Result<Vec<(Instance<'a>, bool)>, ApiError> {
     let accepts = |instance, is_bypassed| {
         reading
@@ -60,9 +61,12 @@ fn entries<'a>(reading: &Reading<'a>, name: &str) -> Result<Vec<(Instance<'a>, b
             .accepts(&HealthEntry::new(reading.catalog, instance, is_bypassed))
     };
 
+    // Only the instances that match the filter compete for the traffic. The others are remembered too, because the
+    // filter may match them once they are bypassed, as `Checks.Status == critical` would.
     let mut candidates = Vec::new();
     for instance in reading.candidates(name)? {
-        candidates.push((instance, accepts(instance, false)?));
+        let is_bypassed = false;
+        candidates.push((instance, accepts(instance, is_bypassed)?));
     }
     let matching = candidates
         .iter()
@@ -73,9 +77,9 @@ fn entries<'a>(reading: &Reading<'a>, name: &str) -> Result<Vec<(Instance<'a>, b
     }
 
     let decide = |only_passing| {
-        // An isolated node cannot see the other members' instances, and `accepts_hidden` keeps offering them. An error
-        // would freeze all of Traefik's routes, and critical entries would remove this route for longer than a network
-        // outage lasts.
+        // A node that has lost contact with all peers cannot tell whether their instances run. `accepts_hidden` keeps
+        // offering them, because the alternatives are worse: an error would freeze all of Traefik's routes, and
+        // critical entries would remove this route for longer than a network outage lasts.
         let policy = Policy {
             only_passing,
             accepts_hidden: true,
@@ -83,6 +87,7 @@ fn entries<'a>(reading: &Reading<'a>, name: &str) -> Result<Vec<(Instance<'a>, b
         };
         reading.catalog.decide(matching.clone(), policy)
     };
+    // Here, instances with a warning compete too.
     let decision = decide(false);
     // Even in the best tier, an instance is avoided if its host's link is faulty, or if it is offered under a lock that
     // has a newer holder.
@@ -98,14 +103,14 @@ fn entries<'a>(reading: &Reading<'a>, name: &str) -> Result<Vec<(Instance<'a>, b
 
     let mut entries = Vec::new();
     for &(instance, matches) in &candidates {
-        // Some clients drop the entries with a warning, and must not be left empty while this agent is away. A passing
-        // withdrawn instance therefore competes only with other passing ones.
+        // A passing withdrawn instance competes only with other passing ones. If an instance with a warning could
+        // replace it, the clients that drop warnings would have no instance at all while this agent is away.
         let best_tier = if instance.is_withdrawn() && instance.check_health() == Health::Passing {
             *best_passing
         } else {
             decision.tier
         };
-        // A greater tier is a worse one.
+        // A greater tier is a worse one. Without a best tier, no instance is offered, so none can take the traffic.
         let is_bypassed = (best_tier.is_some() && instance.host.tier > best_tier)
             || avoided.contains(&instance.key());
 
@@ -135,6 +140,7 @@ async fn node(name: Named, lookup: Lookup) -> Answer {
             let host = reading
                 .hosts_among(reading.catalog.host(&name).into_iter())?
                 .into_iter();
+            // Every instance is at least `Passing`, so none is left out.
             Ok(host.flat_map(|host| CheckJson::all(host, Health::Passing)))
         })
     });
@@ -174,6 +180,7 @@ async fn state(state: Named, lookup: Lookup) -> Answer {
         return Err(ApiError::new(StatusCode::BAD_REQUEST, detail));
     }
     let answer = lookup.answer(Topic::All, move |reading, output| {
+        // An instance that is healthier than the wanted state has no such check, and is skipped. `any` skips none.
         let least = state.parse().unwrap_or(Health::Passing);
         let is_wanted = |check: &CheckJson<'_>| state == "any" || state == check.status.as_str();
 

@@ -1,6 +1,9 @@
 //! Nodes, services and checks in Consul's JSON format. No list is ever null.
 //!
-//! A filter builds every candidate and reads a few fields, so building one allocates nothing.
+//! A request with a `filter` builds these values for every candidate, only to read a few fields. They therefore borrow
+//! their data, so that building one allocates nothing.
+//!
+//! A `Host` is a member of the cluster, which Consul calls a node. An instance is *offered* if lookups send it traffic.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, btree_map};
@@ -35,6 +38,7 @@ struct Addresses(IpAddr);
 #[serde(untagged)]
 enum Address<'a> {
     Own(&'a str),
+    /// The node's address, for an instance that was registered without one.
     Node(IpAddr),
 }
 
@@ -45,7 +49,7 @@ enum TagList<'a> {
     Catalog(Texts<'a>),
 }
 
-/// The same for its metadata.
+/// The metadata of an instance in the local registry or in the catalog, where keys and values alternate.
 enum Meta<'a> {
     Local(&'a Tags),
     Catalog(Texts<'a>),
@@ -333,6 +337,7 @@ impl<'a> CatalogServiceJson<'a> {
             service_meta: Meta::Catalog(service.meta()),
             service_port: service.port,
             service_enable_tag_override: service.enable_tag_override,
+            // The entry shows both the instance and its host, so a change of either modifies it.
             indexes: IndexesJson::new(host.member, instance.version().max(host.versions().host)),
         }
     }
@@ -383,7 +388,7 @@ impl<'a> CheckJson<'a> {
         Self::of_instance(instance).collect()
     }
 
-    /// This node's checks and those of `services`, without `serfHealth`.
+    /// This node's checks and those of `services`. Consul's `/v1/agent` routes omit `serfHealth`, and so does this.
     pub(super) fn local(
         snapshot: &'a Snapshot,
         node_checks: &'a [Check],
@@ -405,7 +410,8 @@ impl<'a> CheckJson<'a> {
             .collect()
     }
 
-    /// `serfHealth`, followed by the node checks.
+    /// `serfHealth`, which is Consul's check for the membership status, followed by the maintenance window and the
+    /// node checks.
     fn of_host(host: Host<'a>) -> impl Iterator<Item = Self> {
         let (status, output) = match host.status {
             Status::Alive => (Health::Passing, "alive"),
@@ -417,8 +423,10 @@ impl<'a> CheckJson<'a> {
             Status::Left => (Health::Critical, "has left"),
         };
 
-        // Traefik reads the services again only if a check has changed, so the output must show all that lookups use.
+        // Traefik reads the services again only if a check has changed. The output therefore shows every further fact
+        // that decides whether the host's instances are offered.
         let mut output = Cow::from(output);
+        // A member that was lost together with most of the cluster may still run, so its instances are tried directly.
         if let Some(doubt) = host.doubt() {
             let text = output.to_mut();
             *text += "; missing, like most of the cluster";
@@ -475,6 +483,7 @@ impl<'a> CheckJson<'a> {
             Status::Alive if instance.is_marked() => {
                 ("_faulty_link", "Faulty Link", "its link is faulty")
             }
+            // The instance is offered under a lock, and that lock has a newer holder.
             Status::Alive if instance.lease().is_some() => {
                 ("_former_holder", "Former Holder", Instance::SUPERSEDED)
             }
@@ -533,6 +542,7 @@ impl<'a> CheckJson<'a> {
             notes: check.notes,
             output: check.output.into(),
             r#type: match check.kind {
+                // This is Consul's name for a check that runs a command.
                 "command" => "script",
                 kind => kind,
             },
@@ -570,6 +580,7 @@ impl Serialize for Checks<'_> {
 
         // Clients select instances themselves, and disagree on warnings: Traefik routes to them, and consul-template
         // does not. `serfHealth` therefore passes for every instance that rumord offers, even on a suspect member.
+        // An instance without a `tier` is never offered.
         let mut of_host = CheckJson::of_host(instance.host);
         let mut membership = of_host.next();
         if let Some(check) = &mut membership
@@ -580,8 +591,8 @@ impl Serialize for Checks<'_> {
         }
 
         // A dead member's `serfHealth` is critical already.
-        let needs_mark = self.is_bypassed && instance.host.status.is_active();
-        let bypass = needs_mark.then(|| CheckJson::bypass(instance));
+        let needs_critical_check = self.is_bypassed && instance.host.status.is_active();
+        let bypass = needs_critical_check.then(|| CheckJson::bypass(instance));
         let own = CheckJson::of_instance(instance).chain(bypass);
         serializer.collect_seq(membership.into_iter().chain(of_host).chain(own))
     }
@@ -598,6 +609,7 @@ impl Serialize for TagList<'_> {
 
 impl Meta<'_> {
     fn entries(&self) -> impl Iterator<Item = (&str, &str)> {
+        // One of the two iterators is empty. Chaining them gives both variants one type without a box.
         let (local, encoded) = match self {
             Self::Local(meta) => (meta.iter(), Texts::default()),
             Self::Catalog(meta) => (btree_map::Iter::default(), meta.clone()),

@@ -1,7 +1,9 @@
 //! `/v1/agent`: `join`, `leave`, `force-leave` and `reload`. Success is an empty 200.
 //!
 //! The default port of `join` is the agent's gossip port, and an unreachable address is retried. After `leave`, the
-//! agent keeps its saved peers.
+//! agent keeps the peers that are saved in its data directory.
+//!
+//! The extractor `DefaultNamespace` refuses a request for another Consul namespace or partition.
 
 use axum::extract::State;
 
@@ -62,7 +64,7 @@ fn join_doc() -> Operation {
 }
 
 /// Adds the port to a join address. As in Consul, the default is the agent's own. Consul's usual port 8301 becomes
-/// rumord's, as it does in an import, unless this agent really uses 8301.
+/// rumord's, as it does in `rumord config import`, unless this agent really uses 8301.
 fn gossip_address(text: &str, own_port: u16) -> String {
     // An SRV name, which starts with `_`, has no port. An invalid address is passed on too, because the join reports
     // it.
@@ -94,7 +96,8 @@ async fn force_leave(
 ) -> Written {
     refuse_wan(&query)?;
     match forget::remove(&app, &audit, &path_text(name)?, query.flag("prune")?).await? {
-        // Consul also reports success for a member that is running.
+        // A member that has answered the probe stays, and so does this node itself. Consul also reports success for a
+        // member that is running.
         (Forgetting::Refused { .. } | Forgetting::Itself, _) => Ok(()),
         (_, result) => result.map(drop),
     }

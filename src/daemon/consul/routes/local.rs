@@ -1,4 +1,8 @@
 //! `/v1/agent`: reads of this node's instances and checks. They work before the node has joined.
+//!
+//! `ConsulQuery::local` takes the names of the selecting parameters that a route applies, and refuses the others. Some
+//! routes call it only for that refusal. `answer_with` renders a response off the runtime, in the queue that its `Lane`
+//! names.
 
 use std::collections::BTreeMap;
 
@@ -24,14 +28,14 @@ use crate::daemon::services::local_registry::RegistryError;
 use crate::member::{Health, ServiceInstance, ServiceSet, keyed_hash};
 use crate::node::Snapshot;
 
-/// The responses of the local health routes.
+/// The responses of the local health routes. The codes are Consul's, including 429 for a warning.
 const HEALTH_RESPONSES: [(u16, &str); 3] = [
     (200, "All checks pass."),
     (429, "A check warns."),
     (503, "A check is critical, or maintenance is on."),
 ];
 
-/// Domain separator for the keyed hash.
+/// Keeps the content hash apart from other uses of `keyed_hash`. It is "cons" in ASCII.
 const CONTENT_HASH_DOMAIN: u64 = 0x636f_6e73;
 
 /// Instances by ID.
@@ -154,13 +158,13 @@ async fn health_by_id(
     query: Parameters,
     headers: HeaderMap,
 ) -> Answer {
-    // Only a passing instance has the status 200 anyway.
+    // `passing` is accepted but changes nothing, because only a passing instance has the status 200 anyway.
     ConsulQuery::local(&query, &["passing"])?;
     let id = path_text(id)?;
     let snapshot = app.node.snapshot();
-    let (code, word) = aggregate(&health(&snapshot, &local, find(&local, &id)?).checks);
+    let (code, status) = aggregate(&health(&snapshot, &local, find(&local, &id)?).checks);
     if wants_text(&query, &headers) {
-        return Ok((code, word).into_response());
+        return Ok((code, status).into_response());
     }
     let answer = answer_with(&app, Lane::Plain, move |output| {
         output.json(&health(&snapshot, &local, find(&local, &id)?))
@@ -192,9 +196,9 @@ async fn health_by_name(
         return Err(RegistryError::UnknownService(name).into());
     }
     let node_checks = local.node_checks();
-    let (code, word) = aggregate(&CheckJson::local(&snapshot, node_checks, &instances));
+    let (code, status) = aggregate(&CheckJson::local(&snapshot, node_checks, &instances));
     if wants_text(&query, &headers) {
-        return Ok((code, word).into_response());
+        return Ok((code, status).into_response());
     }
     let answer = answer_with(&app, Lane::Plain, move |output| {
         let entry = |instance| Ok(health(&snapshot, &local, instance));

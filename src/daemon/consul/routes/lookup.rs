@@ -1,5 +1,9 @@
 //! Answers reads of the catalog, with caching and blocking.
 //!
+//! Every response has an *index*, in `X-Consul-Index`. A client that sends it back as `index` makes a *blocking query*,
+//! which waits until the result changes. The cache uses another number, the *version*, to tell whether a rendering is
+//! still current.
+//!
 //! Clients drop all their backends on an empty result. A read therefore fails instead if the result may be empty only
 //! because this node is out of contact, or because it is leaving and has *withdrawn* itself and its instances.
 
@@ -75,7 +79,7 @@ impl<const TAG: bool, const PASSING: bool> FromRequestParts<Agent> for Lookup<TA
         refuse_unapplied(&parameters, &applied)?;
         let query = ConsulQuery::of(&parameters, &snapshot)?;
 
-        // Watchers share a response, whatever their index.
+        // `index` and `wait` decide only when a request is answered, so the cache key omits them.
         let parameters = parts.uri.query().unwrap_or_default().split('&');
         let key = parameters
             .filter(|pair| !pair.starts_with("index=") && !pair.starts_with("wait="))
@@ -97,19 +101,20 @@ impl<'a> Reading<'a> {
         Ok(())
     }
 
-    /// Fails if `finds` has a result in the withdrawn part of the catalog, but none in the rest.
+    /// Fails if the result is empty only because of this node's leave: `finds` has a result in the withdrawn part of
+    /// the catalog, but none in the rest.
     fn refuse_if_withdrawn(&self, finds: impl Fn(&Self) -> Result<bool, ApiError>) -> Written {
         let Some(catalog) = self.catalog.withdrawn() else {
             return Ok(());
         };
 
         let filter = self.query.selector(self.meter)?;
-        let own = Reading {
+        let of_withdrawn = Reading {
             catalog,
             filter,
             ..*self
         };
-        if finds(&own)? && !finds(self)? {
+        if finds(&of_withdrawn)? && !finds(self)? {
             return Err(withdrawn());
         }
         Ok(())
@@ -137,7 +142,7 @@ impl<'a> Reading<'a> {
         self.list(output, self.filter.select(find(self)?))
     }
 
-    /// Writes the result of a lookup.
+    /// Writes `items`. Fails if there are none, and this node's view is too incomplete to be sure of that.
     pub(super) fn list<T: Serialize>(
         &self,
         output: &mut Output<'_>,
@@ -203,6 +208,7 @@ impl<'a> Reading<'a> {
     ) -> Vec<Instance<'a>> {
         let policy = Policy {
             only_passing: true,
+            // The instances that an isolated node has no evidence of are left out.
             accepts_hidden: false,
             ..Policy::default()
         };
@@ -223,6 +229,8 @@ impl<'a> Reading<'a> {
         Ok(self.query.keeps(host))
     }
 
+    /// Sorts `items` by their distance from the member that `near` names. The order stays as it is without coordinates,
+    /// or if there is no such member.
     fn sorted<T>(&self, mut items: Vec<T>, host: impl Fn(&T) -> &Host<'_>) -> Vec<T> {
         let catalog = self.catalog;
         let origin = self.query.near.as_deref().and_then(|name| match name {
@@ -231,7 +239,7 @@ impl<'a> Reading<'a> {
         });
         if let Some((Host { member, .. }, coordinates)) = origin.zip(self.coordinates) {
             if member.local {
-                // The measured round-trip times order the members that have no coordinate.
+                // This first sort, by measured round-trip times, decides among the members that have no coordinate.
                 items.sort_by(|a, b| host(a).compare_distance(host(b)));
             }
             coordinates.sort_nearest(&member.name, &mut items, |item| &host(item).member.name);
@@ -294,6 +302,7 @@ impl<const TAG: bool, const PASSING: bool> Lookup<TAG, PASSING> {
         Ok(self.0.with_index(held, index, Box::pin(response).await?))
     }
 
+    /// The output of `write` as an entry of the response cache, which equal requests share.
     fn cached(
         &self,
         topic: Topic,
@@ -319,6 +328,8 @@ impl<const TAG: bool, const PASSING: bool> Lookup<TAG, PASSING> {
 }
 
 impl Request {
+    /// Adds the index for a result that last changed at `current`. It exceeds the index that the client `held`, unless
+    /// the client already has that result.
     fn with_index(&self, held: Held, current: u64, response: Response) -> Response {
         let indexes = &self.caller.app.views.consul_indexes;
         with_index(indexes.issue(held, current), response)
@@ -351,8 +362,8 @@ impl Request {
         })
     }
 
-    /// Blocks while the client's index shows that it has the current result. Returns what that index proves, the
-    /// result's own index, and its content if that is still cached.
+    /// Blocks while the client's index shows that it has the current result. Returns that index with the changes that
+    /// the client is known to have seen (`Held`), the result's own index, and its content if that is still cached.
     async fn wait(
         &self,
         topic: Topic,
@@ -365,6 +376,7 @@ impl Request {
         };
         let indexes = &self.caller.app.views.consul_indexes;
         let mut held = Held::default();
+        // Given the result's index, this returns how long to block, or `None` to answer at once.
         let patience = |current| {
             held = indexes.held(self.query.after, current);
             held.patience(current, self.query.timeout())
@@ -402,6 +414,7 @@ fn with_index(index: u64, response: Response) -> Response {
     let head = [
         (header::CACHE_CONTROL, value("no-store")),
         (name("x-consul-index"), index.into()),
+        // The catalog has no leader. These are the values of a healthy Consul cluster.
         (name("x-consul-knownleader"), value("true")),
         (name("x-consul-lastcontact"), value("0")),
     ];

@@ -21,20 +21,23 @@ const WAIT_DEFAULT: Duration = Duration::from_mins(5);
 const WAIT_MAX: Duration = Duration::from_mins(10);
 /// Waits are extended by up to 1/16, so that clients do not all return at once.
 const JITTER_SHARE: u32 = 16;
-/// The cost of building an item, in steps of a [`Meter`].
+/// The cost of building an item. A [`Meter`] bounds a request's processor time, which it counts in steps of about
+/// 10 ns.
 const STEPS_PER_ITEM: usize = 16;
 
 #[derive(Debug, Default)]
 pub(crate) struct ConsulQuery {
-    /// The index that the client holds; 0 for none.
+    /// The parameter `index`: the `X-Consul-Index` of the result that the client has, or 0 for none. With one, the
+    /// request is a *blocking query*, which waits for a newer result.
     pub(super) after: u64,
     wait: Duration,
     /// Whether to return only instances whose checks all pass.
     pub(super) passing: bool,
     /// Required service tags, ignoring case.
     tags: Vec<String>,
-    /// Required member tags.
+    /// Required member tags, from `node-meta`.
     meta: Vec<String>,
+    /// The member by whose distance the results are sorted.
     pub(super) near: Option<String>,
     /// Kept as text, because a blocked query would hold the far larger compiled form for long.
     filter: Option<String>,
@@ -96,20 +99,20 @@ impl ConsulQuery {
 
     /// Whether `host` has the required tags.
     pub(super) fn keeps(&self, host: Host<'_>) -> bool {
-        let held =
+        let has_tag =
             |(key, value): (&str, &str)| host.tags().get(key).is_some_and(|own| own == value);
-        self.meta.iter().all(|wanted| splits(wanted).any(held))
+        self.meta.iter().all(|wanted| splits(wanted).any(has_tag))
     }
 
     /// Whether `service` has the required tags.
     pub(super) fn keeps_service(&self, service: InstanceRef<'_>) -> bool {
-        let held = |(key, value): (&str, &str)| {
+        let has_tag = |(key, value): (&str, &str)| {
             let mut tags = service.tag_pairs();
             tags.any(|(tag_key, tag_value)| {
                 tag_key.eq_ignore_ascii_case(key) && tag_value.eq_ignore_ascii_case(value)
             })
         };
-        self.tags.iter().all(|wanted| splits(wanted).any(held))
+        self.tags.iter().all(|wanted| splits(wanted).any(has_tag))
     }
 
     /// The queue in which the response is computed. Regular expressions have their own, so that they delay no other
@@ -161,7 +164,8 @@ impl Selector<'_> {
     }
 }
 
-/// Fails if `dc` names another cluster. The error omits this one's name, because `/v1/status` is public.
+/// Fails if `dc` names another cluster, with Consul's status and wording. The error omits this cluster's name, because
+/// `/v1/status` applies this check too, and needs no credential.
 pub(super) fn check_datacenter(query: &Parameters, snapshot: &Snapshot) -> Result<(), ApiError> {
     match first(query, "dc") {
         Some(dc) if !dc.eq_ignore_ascii_case(&snapshot.cluster) => {
@@ -175,7 +179,7 @@ pub(super) fn check_datacenter(query: &Parameters, snapshot: &Snapshot) -> Resul
 }
 
 /// Every reading of `text` as `KEY=VALUE`, `KEY:VALUE` or a key with an empty value. Keys and
-/// values can both contain colons.
+/// values can both contain colons, so `a:b:c` yields `(a, b:c)`, `(a:b, c)` and `a:b:c` with an empty value.
 fn splits(text: &str) -> impl Iterator<Item = (&str, &str)> {
     let pairs = text
         .match_indices(['=', ':'])

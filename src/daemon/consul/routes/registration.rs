@@ -1,4 +1,9 @@
 //! `/v1/agent`: registration, TTL updates and maintenance. Success is an empty 200.
+//!
+//! A *TTL check* is one whose status the service reports itself. It fails if no report arrives in time.
+//!
+//! `Services` and `Admin` are the scopes that a client needs for a route. The extractor `Scoped` further limits a
+//! client to the service names in its scopes, and `DefaultNamespace` refuses a request for another Consul namespace.
 
 use axum::body::Body;
 use axum::extract::Query;
@@ -173,7 +178,7 @@ fn remove_check_doc() -> Operation {
 }
 
 async fn report(Scoped(app): Scoped, id: Named, uri: Uri, status: Health) -> Written {
-    // `Parameters` would refuse a long note, such as a stack trace, and the report with it.
+    // `Parameters` limits the length of values, so a long note, such as a stack trace, would fail the whole report.
     let pairs = Query::<Vec<(String, String)>>::try_from_uri(&uri).unwrap_or_default();
     let note = pairs.iter().find(|(name, _)| name == "note");
     let outcome = Outcome::new(status, note.map_or("", |(_, note)| note));
@@ -234,6 +239,7 @@ fn node_maintenance_doc() -> Operation {
 
 /// The reason for starting maintenance, or `None` to end it.
 fn maintenance_reason(query: &Parameters) -> Result<Option<String>, ApiError> {
+    // `flag` would accept a missing or empty value, but this route requires an explicit one.
     if query.one("enable")?.is_none_or(str::is_empty) {
         return Err(ApiError::parameter("enable", "expected true or false"));
     }
@@ -243,9 +249,11 @@ fn maintenance_reason(query: &Parameters) -> Result<Option<String>, ApiError> {
 
 async fn read<T>(body: Body, parse: fn(Fields) -> Result<T, String>) -> Result<T, ApiError> {
     let bytes = collect(body, METADATA_BODY_BYTES_MAX).await?;
+    // A small body can make the parser allocate far more, so its objects and lists are counted first.
     bulk::check_request(&text::decode_lossy(&bytes))
         .map_err(|detail| ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, detail))?;
     let parsed = Fields::parse(&bytes).and_then(parse);
+    // The error may quote the body, which can have secrets such as a password in a check's URL.
     parsed.map_err(|detail| ApiError::new(StatusCode::BAD_REQUEST, redact(&detail)))
 }
 

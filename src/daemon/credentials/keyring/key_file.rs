@@ -1,4 +1,7 @@
 //! The operator's key file: one key per line, primary key first.
+//!
+//! The agent encrypts with the primary key, and accepts all of them. Once a `rumord keys` command has changed the keys,
+//! the cluster replicates a keyring that supersedes the files, and each agent saves it in its data directory.
 
 use std::path::Path;
 
@@ -34,11 +37,11 @@ pub(crate) fn foreign_start_problem(path: &Path, data_dir: Option<&Path>) -> Opt
         Err(error) => return Some(error.to_string()),
     };
 
-    let Ok(Some(kept)) = RingFile::of(data_dir?).read() else {
+    let Ok(Some(saved)) = RingFile::of(data_dir?).read() else {
         return None;
     };
-    let advice = mismatch(path, &given, &kept)?.message;
-    if super::is_related(&kept, &given) {
+    let advice = mismatch(path, &given, &saved)?.message;
+    if super::is_related(&saved, &given) {
         Some(advice)
     } else {
         Some(format!(
@@ -55,8 +58,8 @@ pub(crate) struct Mismatch {
     pub(crate) has_primary_first: bool,
 }
 
-/// Compares the `given` keys of the file at `path` with the keys that the agent uses. That `ring` comes from an earlier
-/// version of the file, or, once a `rumord keys` command has changed it, is replicated across the cluster.
+/// Compares the `given` keys of the file at `path` with the keys that the agent uses. That `ring` either comes from an
+/// earlier version of the file (`is_of_file`), or is the replicated one.
 pub(crate) fn mismatch(path: &Path, given: &Keyring, ring: &Keyring) -> Option<Mismatch> {
     let first = given.primary_id();
     let primary = ring.primary_id();
@@ -93,8 +96,8 @@ pub(crate) fn mismatch(path: &Path, given: &Keyring, ring: &Keyring) -> Option<M
              run `rumord keys install` if that key is new, and otherwise delete it from {place}"
         )
     } else {
-        // Deleting an old key from the files does not revoke it. A key that is newer than the primary one is only
-        // waiting for `rumord keys use`.
+        // Deleting an old key from the files does not revoke it, so look for one that the cluster still accepts. A key
+        // that was installed (`at`) after the last change of the primary one is not old: it awaits `rumord keys use`.
         let (_, primary_since) = ring.primary();
         let (deleted, _) = ring.entries().find(|(id, entry)| {
             !entry.removed && entry.at <= primary_since && given.key(*id).is_none()
@@ -111,6 +114,8 @@ pub(crate) fn mismatch(path: &Path, given: &Keyring, ring: &Keyring) -> Option<M
     })
 }
 
+/// Where the operator can change the keys that were read from `path`. Keys from the environment have the variable's
+/// name as their path.
 fn place_to_edit(path: &Path) -> &'static str {
     let is_credential = std::env::var_os("CREDENTIALS_DIRECTORY")
         .is_some_and(|directory| path.starts_with(directory));

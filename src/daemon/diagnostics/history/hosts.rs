@@ -20,7 +20,7 @@ const CHANGES_MAX: usize = 2000;
 
 pub(super) struct Hosts {
     recorder: Arc<Recorder>,
-    /// The node's reports of changed instances, maintenance windows and node checks.
+    /// The node's reports of changed instances, maintenance windows and node checks. It drops them while this is full.
     changes: mpsc::Receiver<Unlogged>,
     /// The hosts that had any conditions at their last review.
     conditions: BTreeMap<NodeName, Conditions>,
@@ -29,6 +29,7 @@ pub(super) struct Hosts {
 impl Hosts {
     pub(super) async fn new(recorder: Arc<Recorder>) -> Self {
         let (sender, changes) = mpsc::channel(CHANGES_MAX);
+        // Subscribing comes before the snapshot, so that no change falls between them.
         recorder.node.report_unlogged(sender).await;
         let snapshot = recorder.node.snapshot();
         let mut hosts = Hosts {
@@ -69,14 +70,14 @@ impl Hosts {
     /// Records the instances of the members that have died or left, which may return without them. A death that this
     /// node declared while it was isolated proves nothing, and is ignored.
     fn record_losses(&self, before: &Snapshot, snapshot: &Snapshot) {
-        let ended = snapshot.members.iter().filter(|member| {
+        let newly_ended = snapshot.members.iter().filter(|member| {
             !member.status.is_active()
                 && !member.isolated_verdict
                 && before
                     .member(member.name.as_str())
                     .is_some_and(|earlier| earlier.status.is_active())
         });
-        let notes = ended.flat_map(|member| {
+        let notes = newly_ended.flat_map(|member| {
             Vec::from_iter(self.services(member).instances().map(|instance| Note {
                 service: Some(instance.name().into()),
                 ..self.note(
@@ -95,6 +96,7 @@ impl Hosts {
         let member = snapshot.member(name.as_str());
         let mut conditions = self.conditions.remove(name).unwrap_or_default();
 
+        // The conditions are part of a member's metadata. Until that has arrived, the last known ones stand.
         if let Some(member) = member.filter(|member| member.metadata.is_some()) {
             conditions.is_restored = false;
             let services = self.services(member);
@@ -111,8 +113,8 @@ impl Hosts {
             }
         }
 
-        // A forgotten member's conditions are dropped. Those from an earlier run stay, because the member may not have
-        // reached the table yet.
+        // The conditions of a member that is no longer in the member table are dropped. Those restored from an earlier
+        // run's notes stay, because this agent may not have learnt of the member yet.
         if !conditions.is_empty() && (member.is_some() || conditions.is_restored) {
             self.conditions.insert(name.clone(), conditions);
         }

@@ -15,7 +15,8 @@ use crate::util::diagnosis::Diagnosis;
 pub(crate) enum Condition {
     /// The node has joined a cluster.
     Join,
-    /// No seed has refused the node because its generation, the Unix time that identifies this run, is too far ahead.
+    /// No seed (a member at a join address) has refused the node because its generation is too far ahead. The
+    /// generation is the Unix time that identifies this run.
     Clock,
     /// No other process has the node's name.
     Name,
@@ -75,6 +76,7 @@ impl Condition {
             Self::Name => snapshot.node.rival.is_some(),
             Self::Cluster => snapshot.view() == ClusterView::Searching,
             Self::Contact => snapshot.view() == ClusterView::Alone,
+            // A running node lists itself as dead only while it is evicted.
             Self::Network => members.any(|member| member.local && member.status == Status::Dead),
             Self::Store => snapshot.node.store.failure.is_some(),
             Self::Join | Self::Clock | Self::Serving => Self::unready(snapshot) == Some(self),
@@ -154,10 +156,11 @@ pub(crate) fn find(snapshot: &Snapshot) -> impl Iterator<Item = Problem> {
     failed.filter_map(|condition| condition.problem(condition.diagnosis(snapshot)))
 }
 
-/// Describes a refused generation. Once the clock has been corrected, setting it is no remedy any more.
+/// Describes a refused generation. If this node's own clock would refuse it too, that clock has probably been corrected
+/// since the generation was chosen, so the remedy is not to set a clock.
 fn clock_ahead(snapshot: &Snapshot) -> Diagnosis {
     let own = snapshot.members.iter().find(|member| member.local);
-    // A generation is a Unix time, which peers accept once their clocks are close enough to it.
+    // A generation is a Unix time, which peers accept once it is at most a day ahead of their clocks.
     let accepted_from = own.and_then(|member| {
         let seconds = member.generation.0.saturating_sub(GENERATION_AHEAD_MAX);
         SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(seconds))

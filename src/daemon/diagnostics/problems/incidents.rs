@@ -1,5 +1,8 @@
 //! Problems that come and go: pauses, crashes and failed sends.
 //!
+//! A *stall* is a time in which this agent did not run. A *pause* is one in which another member did not answer, and a
+//! member that pauses repeatedly is *flapping*.
+//!
 //! `agent-stalling` is listed if the agent has stalled for over a second three times in 30 minutes, or if repeated
 //! stalls of over 0.25 s add up to 5 s in two minutes. `udp-sends-failing` is listed if the kernel has refused five
 //! sends to members in 30 s, and at least 5 % of all sends while that lasted.
@@ -81,6 +84,8 @@ fn merge_flapping(mut each: Vec<Problem>) -> Option<Problem> {
     Some(names.iter().fold(problem, Problem::about))
 }
 
+/// The problem of an `incident` that has happened `count` times. There is none for a member that is unknown, has left,
+/// or is excused, as by maintenance.
 fn repeated(
     incident: &Incident,
     count: usize,
@@ -103,7 +108,7 @@ fn repeated(
         Incident::Pause(name) | Incident::Crash(name)
             if !snapshot
                 .member(name.as_str())
-                .is_some_and(|member| is_expected(member, incidents)) =>
+                .is_some_and(|member| should_be_running(member, incidents)) =>
         {
             return None;
         }
@@ -129,12 +134,12 @@ fn repeated(
 }
 
 /// Whether the member is meant to be running without interruption.
-fn is_expected(member: &MemberView, incidents: &Incidents) -> bool {
+fn should_be_running(member: &MemberView, incidents: &Incidents) -> bool {
     member.status != Status::Left && !Plans::of(member, incidents).explain(Symptom::Interruptions)
 }
 
-/// The members that announced a restart and have not returned. A scale-down looks like a failed rollout, so this
-/// warning ends by itself.
+/// The members that announced a restart and have not returned. A member that was scaled down looks the same and never
+/// returns, so `is_awaited`, and with it this warning, ends after ten minutes.
 fn overdue_restarts(incidents: &Incidents, snapshot: &Snapshot) -> Option<Problem> {
     let overdue = snapshot.members.iter().filter(|member| {
         let plans = Plans::of(member, incidents);
@@ -155,16 +160,19 @@ fn overdue_restarts(incidents: &Incidents, snapshot: &Snapshot) -> Option<Proble
 fn failed_sends(incidents: &Incidents, snapshot: &Snapshot) -> Option<Problem> {
     let error = &incidents.send_failures().last()?.error;
     let members = snapshot.members.iter();
-    let present = members.filter(|member| {
-        member.status == Status::Alive || member.isolated_verdict || is_expected(member, incidents)
+    let running = members.filter(|member| {
+        // A member that this node declared dead while isolated may well run, and the failed sends may be the cause.
+        member.status == Status::Alive || member.isolated_verdict || should_be_running(member, incidents)
     });
-    let addresses = BTreeSet::from_iter(present.filter_map(|member| member.address));
+    let addresses = BTreeSet::from_iter(running.filter_map(|member| member.address));
 
+    // Each report covers an interval with failures. Its `sends` include the successful ones.
     let sends: u64 = incidents.send_failures().map(|failure| failure.sends).sum();
+    let has_joined = snapshot.is_complete();
     let failed: u64 = incidents
         .send_failures()
         .flat_map(|failure| &failure.destinations)
-        .filter(|(to, _)| addresses.contains(to) || !snapshot.is_complete())
+        .filter(|(to, _)| addresses.contains(to) || !has_joined)
         .map(|(_, failed)| failed)
         .sum();
 

@@ -1,9 +1,10 @@
 //! Problems of the lock group: the three or five agents, called voters, that grant locks. A cluster without voters has
-//! none.
+//! no such problems.
 
 use crate::api::{Problem, ProblemKind as Kind};
 use crate::daemon::locks::{GroupState, Overview, Role};
 
+// These messages have the form `cause; remedy`, which `Problem::from_message` splits.
 const FAILED: &str =
     "has stopped voting after an error; see its log, repair its disk and restart it";
 const UNREACHABLE: &str = "does not answer; check its host and network, or run \
@@ -16,19 +17,20 @@ pub(crate) fn find(
     is_new: bool,
     is_excused: impl Fn(&str) -> bool,
 ) -> Vec<Problem> {
-    let working = group
+    let followers = group
         .voters
         .iter()
         .filter(|voter| voter.role == Role::Follower)
         .count();
-    // A majority of followers without a leader is holding an election. That is no problem after a planned restart.
-    let is_electing = 2 * working > group.voters.len()
+    // If a majority are followers and there is still no quorum, they are electing a leader. That is to be expected
+    // after a planned restart.
+    let is_expected_election = 2 * followers > group.voters.len()
         && (is_new || group.voters.iter().any(|voter| is_excused(&voter.name)));
 
     let state = match group.state {
         GroupState::Ready => None,
         GroupState::NoGroup if group.voters.is_empty() => None,
-        GroupState::NoQuorum if is_electing => None,
+        GroupState::NoQuorum if is_expected_election => None,
         GroupState::NoQuorum => Some((Kind::LocksUnavailable, "have no quorum")),
         GroupState::Conflict => Some((Kind::LockGroupConflict, "belong to different groups")),
         GroupState::NoGroup => Some((Kind::LockGroupChanging, "have not formed a group")),

@@ -1,8 +1,10 @@
 //! Members that have failed, and broken paths between the others.
 //!
 //! Several deaths are a partition if each comes within 10 s of the one before. If they continue for over a minute, that
-//! limit falls to 3 s, so a slow trickle is no partition. Members that failed before the agent joined or restarted
-//! count only if they make up at least half of the cluster. The title names a zone if the members make up all of it.
+//! limit falls to 3 s, so a slow trickle is no partition. The title names a zone if the members make up all of it.
+//!
+//! Members that failed before the agent joined or restarted count as a partition only if they make up at least half of
+//! the cluster. The caller applies that rule, by otherwise passing them to `find_among` one by one.
 //!
 //! An agent that has lost at least half of the members at once may be cut off itself, so it advises against removing
 //! members or voters.
@@ -46,7 +48,8 @@ pub(crate) fn find_among(
     exited: &[NodeName],
     is_reachable: impl Fn(Site<'_>) -> bool,
 ) -> Vec<Problem> {
-    // The verdicts of an isolated node say nothing about their members.
+    // A failure is not reported if it is planned, as in maintenance. Nor is one that this node declared while it was
+    // isolated, which says nothing about the member.
     let is_excused = |member: &Member<'_>| {
         Plans::listed(member).explain(Symptom::Silence) || member.isolated_verdict
     };
@@ -63,15 +66,15 @@ pub(crate) fn find_among(
         .into_iter()
         .partition(|member| exited.contains(&*member.name));
 
-    // A process exit is verified by the two peers that keep a connection to the member. If they exit too, as in a mass
-    // shutdown, it looks like a silent death. A group of silent deaths is therefore no partition if at least as many
-    // verified exits coincide with its first one, and its members are then reported singly.
+    // Only silent deaths can be a partition, but some exits look silent too. An exit is seen by the two peers that keep
+    // a connection to the member, and in a mass shutdown those may have exited as well. So if at least as many known
+    // exits coincide with the start of a group as it has members, they probably exited too, and are reported singly.
     let groups = simultaneous(&silent).flat_map(|group| {
         // The exits are sorted, so `first..end` are those within `AT_ONCE` of the group's first death.
         let first = exits.partition_point(|exit| !are_within(AT_ONCE, exit, group[0]));
         let end = exits.partition_point(|exit| are_within(AT_ONCE, group[0], exit));
-        let has_exited = end >= first + group.len();
-        group.chunks(if has_exited { 1 } else { group.len() })
+        let is_mass_exit = end >= first + group.len();
+        group.chunks(if is_mass_exit { 1 } else { group.len() })
     });
     let groups = groups.chain(exits.chunks(1));
 
@@ -95,6 +98,7 @@ fn simultaneous<'a>(deaths: &'a [&'a Member<'a>]) -> impl Iterator<Item = &'a [&
     })
 }
 
+/// Whether `later` got its status at most `limit` after `earlier`, or at any time before it.
 fn are_within(limit: Duration, earlier: &Member<'_>, later: &Member<'_>) -> bool {
     let time = |member: &Member<'_>| humantime::parse_rfc3339(&member.since).ok();
     time(earlier)
@@ -198,6 +202,7 @@ pub(crate) fn advise_smaller_side(problems: &mut [Problem], snapshot: &Snapshot)
     let partitions = problems
         .iter()
         .filter(|problem| problem.kind() == Some(Kind::Partition));
+    // An isolated node has lost all dead members. Any other is judged by the largest partition that it reports.
     let cut_off = if is_isolated {
         members()
             .filter(|member| member.status == Status::Dead)
@@ -277,6 +282,7 @@ pub(crate) fn blame_loopback_addresses(
         let is_symptom = |problem: &Problem| match problem.kind() {
             Some(Kind::PathBroken) => problem.members.contains(&name.to_string()),
             Some(Kind::UdpSendsFailing) => *name == snapshot.local,
+            // Unanswered probes are no sign of a lossy link while a member cannot be reached at its address.
             Some(Kind::PacketLoss) => true,
             _ => false,
         };

@@ -63,7 +63,8 @@ impl Plans {
             }
             #[cfg(feature = "locks")]
             Symptom::MissingVote => self.is_restarting,
-            // Only an ephemeral member itself can tell its crash from its replacement.
+            // To its peers, an ephemeral member that was replaced looks like one that crashed. Only the member itself
+            // can tell the difference.
             Symptom::Interruptions => self.is_ephemeral && !self.is_local,
         }
     }

@@ -28,6 +28,7 @@ pub(crate) fn find(
     let listed = names
         .iter()
         .filter_map(|name| of_service(table, name, incidents));
+    // A loss counts only while the service still has no instance.
     let unlisted = losses
         .iter()
         .filter(|loss| table.instances(&loss.service).next().is_none());
@@ -37,6 +38,7 @@ pub(crate) fn find(
 /// Extends the problem of an isolated node, which lists no service as down. It names the services for which lookups
 /// offer the instances of lost members as a last resort, because those may still be running.
 pub(crate) fn name_last_resorts(problem: &mut Problem, table: ServiceTable<'_>) {
+    // `InDoubt` means that the best instances are on members that were lost together with most of the cluster.
     let has_last_resort = |name: &&str| {
         table.decide(table.instances(name), Policy::default()).tier == Some(Tier::InDoubt)
     };
@@ -101,6 +103,7 @@ pub(crate) fn flapping((service, instances): (String, Vec<(NodeName, String)>)) 
 /// Otherwise only unplanned failures make it degraded.
 fn of_service(table: ServiceTable<'_>, name: &str, incidents: &Incidents) -> Option<Problem> {
     let all = Vec::from_iter(table.instances(name));
+    // The verdict on an instance says whether lookups offer it, and if not, why.
     let mut failing = table
         .decide(all.iter().copied(), Policy::default())
         .verdicts;
@@ -108,11 +111,11 @@ fn of_service(table: ServiceTable<'_>, name: &str, incidents: &Incidents) -> Opt
     let service = failing.first()?.0.indexed.name();
 
     // An isolated node does not know the health of other members' instances.
-    let is_known = !all.iter().any(Instance::is_out_of_sight);
+    let is_health_known = !all.iter().any(Instance::is_out_of_sight);
     failing.retain(|(instance, _)| !instance.is_out_of_sight());
 
     let healthy = routable(all.iter().copied()).len();
-    let (kind, title) = if healthy == 0 && is_known {
+    let (kind, title) = if healthy == 0 && is_health_known {
         (
             Kind::ServiceDown,
             format!("{service} has no healthy instance"),
@@ -129,8 +132,9 @@ fn of_service(table: ServiceTable<'_>, name: &str, incidents: &Incidents) -> Opt
         )
     };
 
-    // The problem quotes one instance. One that is offered as a last resort is preferred, because its reason tells the
-    // operator that the service still gets traffic. `rev` makes the first of equal ones win.
+    // The problem quotes one instance, and there is no problem if none is left. One that is offered as a last resort is
+    // preferred, because its reason tells the operator that the service still gets traffic. Next comes the most urgent
+    // `rank`. `rev` makes the first of equal ones win.
     let (worst, verdict) = failing
         .iter()
         .rev()
@@ -147,7 +151,8 @@ fn of_service(table: ServiceTable<'_>, name: &str, incidents: &Incidents) -> Opt
     );
     let problem = Problem::new(kind, title, detail, "see `rumord service list`").about(member);
 
-    // An outage names all of its hosts, because it counts as a mere consequence of deaths only if all of them are dead.
+    // A service that is down names the hosts of all failing instances. The list of problems treats it as a mere
+    // consequence of deaths only if all of these hosts are dead.
     let hosts = failing
         .iter()
         .map(|(instance, _)| &instance.host.member.name);

@@ -3,6 +3,10 @@
 //! A [`Probe`] is a serializer that descends only into the selected field and returns the verdict.
 //! `serde_json::to_value` would allocate every field of every instance, which takes over ten times as long. A
 //! blocking query pays that at each change, for up to tens of thousands of instances.
+//!
+//! For `Service.Meta.v == 2`, the probe starts with the path `Service`, `Meta`, `v`. At each struct or map, a `Scan`
+//! finds the first key of the path, and serializes its value with a probe for the rest. A list passes the path on to
+//! every element. Once the path is empty, the test applies to the value that was reached.
 
 use std::fmt::Display;
 
@@ -98,8 +102,10 @@ struct Scan<'a> {
 }
 
 impl<'a> Probe<'a> {
-    /// The verdict on a single value. `apply` returns `None` if the test does not fit it.
+    /// The verdict on a single value. `apply` returns `None` if the test does not fit it, and `Spent` if the request
+    /// has used up its processor time.
     fn scalar(self, apply: impl FnOnce(&Test<Pattern>) -> Result<Option<bool>, Spent>) -> Verdict {
+        // `serialize_str` has already answered for a string, and no other value equals `text`.
         if self.text.is_some() {
             return Ok(false);
         }
@@ -144,6 +150,7 @@ impl Scan<'_> {
     fn visit(&mut self, value: &(impl Serialize + ?Sized)) -> Result<(), Mismatch> {
         self.probe.meter.spend(1)?;
         self.is_empty = false;
+        // With `text` set, this list or map is itself being compared with a string, and the comparison does not apply.
         if let (None, [], Test::Contains(wanted)) = (
             self.probe.text,
             self.probe.path,

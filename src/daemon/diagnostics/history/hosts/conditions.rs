@@ -1,4 +1,8 @@
 //! The conditions that keep all instances of a running host out of discovery, and the text of their notes.
+//!
+//! The conditions are maintenance and critical node checks. A *note* is an entry of `rumord history`, and is written
+//! when a condition begins or ends. After a restart, the agent parses its own notes, so that it does not report a
+//! lasting condition again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,8 +27,10 @@ pub(super) struct Conditions {
 
 /// A critical node check.
 struct Failure {
+    /// The check's ID. `restore` cannot tell where an ID that contains ": " ends, and keeps only its first part.
+    /// Failures are therefore matched by `text`, in `is_of`.
     id: String,
-    /// The ID, followed by any output.
+    /// `ID` or `ID: OUTPUT`, as in the failure's note.
     text: String,
 }
 
@@ -76,8 +82,9 @@ impl Conditions {
         Some(note)
     }
 
-    /// Takes the critical `checks`, and returns a note for each beginning, first output and end of a
-    /// failure. A restart of the host's agent replaces the output, which is no new failure.
+    /// Takes the critical `checks`, and returns a note for each failure that has begun or ended. One that began without
+    /// output gets a second note with its first output. Later outputs get none, because a restart of the host's agent
+    /// replaces the output, which is no new failure.
     pub(super) fn set_failures<'a>(
         &mut self,
         checks: impl Iterator<Item = &'a Check>,
@@ -92,8 +99,13 @@ impl Conditions {
                 output => format!("{id}: {output}"),
             };
 
+            // `restore` lists a failure twice if it had two notes. The later one has the output.
             let noted = earlier.iter().rfind(|failure| failure.is_of(&id));
-            let is_first_output = |noted: &Failure| noted.text == id && current != id;
+            let is_first_output = |noted: &Failure| {
+                let had_output = noted.text != id;
+                let has_output = current != id;
+                has_output && !had_output
+            };
             let text = match noted {
                 Some(noted) if !is_first_output(noted) => noted.text.clone(),
                 _ => {
@@ -105,7 +117,8 @@ impl Conditions {
         }
 
         earlier.retain(|old| !self.failures.iter().any(|new| old.is_of(&new.id)));
-        // A restored failure appears twice if its first output had a note of its own.
+        // The set merges the failures that are listed twice. An ID that `restore` has cut short is noted as it is, and
+        // `is_of` still matches that at the next restore.
         let recovered = BTreeSet::from_iter(earlier.iter().map(|failure| &failure.id));
         notes.extend(recovered.iter().map(|id| format!("{RECOVERED}{id}")));
         notes
@@ -113,8 +126,7 @@ impl Conditions {
 }
 
 impl Failure {
-    /// Whether this is a failure of the check `id`. It compares the text, because `restore` cuts an ID short that
-    /// contains ": ".
+    /// Whether this is a failure of the check `id`.
     fn is_of(&self, id: &str) -> bool {
         self.text
             .strip_prefix(id)
