@@ -29,7 +29,7 @@ pub(super) struct Agent {
     pub(super) is_https: bool,
 }
 
-/// Validated [`Credentials`](super::Credentials).
+/// [`Credentials`](super::Credentials) that have been validated and prepared for requests.
 pub(super) struct Access {
     pub(super) authorization: Option<HeaderValue>,
     /// `None` if no agent uses TLS.
@@ -61,8 +61,9 @@ impl Agent {
         let Ok(authority) = address.parse::<Authority>() else {
             return refuse("is not a valid address");
         };
+        let has_host = !address.starts_with(':');
         match authority.port_u16() {
-            Some(port) if !address.starts_with(':') => Ok(Agent {
+            Some(port) if has_host => Ok(Agent {
                 address: address.to_owned(),
                 endpoint: Endpoint::new(authority.host(), port),
                 is_https,
@@ -87,6 +88,7 @@ impl Agent {
             Ok(connection) => connection,
             Err(error) => return error,
         };
+        // The agent raises its index with each change of its table. It answers a request for index 0 at once.
         let mut known_index = 0;
         loop {
             let received = match self.fetch(&mut connection, access, known_index).await {

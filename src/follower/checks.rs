@@ -74,7 +74,8 @@ impl AgentCheck {
         })
     }
 
-    /// Whether `state` belongs to a check of this type, which has a default ID, and is critical.
+    /// Whether `state` is that of a critical `AgentCheck`. The default ID tells such a check apart from the
+    /// registration's TTL check.
     pub(super) fn is_failing(state: &CheckState<'_>) -> bool {
         state.id.starts_with("service:") && state.status == Health::Critical.as_str()
     }

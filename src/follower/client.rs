@@ -76,7 +76,8 @@ impl AgentClient {
         outcome.map_err(|error| self.explain(error))
     }
 
-    /// Sends a blocking query that the agent may hold for `wait`.
+    /// Sends a blocking query: the agent may hold it for `wait`, until the result changes. `path` must already have a
+    /// query string.
     pub(super) async fn poll<T: DeserializeOwned>(
         &self,
         connection: &mut Connection,
@@ -139,6 +140,8 @@ impl fmt::Debug for AgentClient {
     }
 }
 
+/// Turns an error status into `Refused`. An agent explains its errors in the JSON field `detail`, so a response without
+/// one probably comes from another server.
 fn successful(response: Response<Bytes>) -> Result<Response<Bytes>, AgentError> {
     let status = response.status();
     if status.is_success() {

@@ -15,10 +15,10 @@ pub enum AgentError {
     /// The request timed out.
     #[error("the request timed out")]
     Silent,
-    /// The agent returned an error status.
+    /// The agent returned an error status to a `Follower`.
     #[error("the agent returned {0}")]
     Status(StatusCode),
-    /// The response could not be parsed.
+    /// The member table that a `Follower` received could not be parsed.
     #[error("invalid member table ({0})")]
     Table(String),
     /// The agent is isolated, so another may have a better view.
@@ -47,6 +47,7 @@ pub enum AgentError {
 }
 
 impl AgentError {
+    /// Whether the agent refused an `AgentClient`'s request with this status.
     pub(super) fn has_status(&self, wanted: StatusCode) -> bool {
         matches!(self, AgentError::Refused { status, .. } if *status == wanted)
     }

@@ -6,6 +6,9 @@
 //! To tell who that is, each registration gives its TTL check a random ID. A successor's registration replaces that
 //! check, so a process owns the instance exactly as long as its check exists, even across restarts of the agent. A
 //! replaced process takes the instance back from an owner whose TTL has expired, or whose checks keep failing.
+//!
+//! An operator *drains* an instance with `rumord service disable`, which takes it out of discovery. The agent keeps the
+//! drain when the instance is registered again, but forgets it when the instance is removed.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -92,8 +95,11 @@ struct Registrant {
     client: AgentClient,
     instance: ServiceInstance,
     options: RegistrationOptions,
+    /// The checks that the agent runs beside the TTL check.
     checks: Vec<AgentCheck>,
+    /// The random ID of the TTL check.
     check_id: String,
+    /// The health that each renewal reports, with the `reason`.
     health: Health,
     reason: String,
     /// Whether the program has called `deregister`.
@@ -150,6 +156,7 @@ impl AgentClient {
         options: RegistrationOptions,
         checks: Vec<AgentCheck>,
     ) -> Result<Registration, AgentError> {
+        // Checks that come with `instance`, as from `with_health`, only set the first state of the TTL check.
         let worst = instance.checks.iter().max_by_key(|check| check.status);
         let registrant = Registrant {
             client: self.clone(),
@@ -204,13 +211,15 @@ impl Registration {
     pub async fn deregister(&self) -> Result<(), AgentError> {
         let mut registrant = self.0.lock().await;
         registrant.has_ended = true;
+        // A drained instance stays registered, and these are the values that it then has.
         registrant.checks.clear();
         registrant.health = Health::Critical;
         registrant.reason = "the program has stopped".into();
 
         match retry(|| registrant.withdraw()).await {
             Err(error) if error.has_status(StatusCode::NOT_FOUND) => Ok(()),
-            // A token without the scope `read` can still take the instance out of discovery.
+            // `withdraw` needs the scope `read`. Without it, reporting the instance as critical still takes it out of
+            // discovery, and the caller gets an error either way.
             Err(error) if error.has_status(StatusCode::FORBIDDEN) => {
                 registrant.report().await.and(Err(error))
             }
@@ -220,6 +229,7 @@ impl Registration {
 }
 
 impl Registrant {
+    /// Sends the definition. Without a `precondition` header, it replaces any instance with this ID.
     async fn register(
         &self,
         precondition: Option<(HeaderName, HeaderValue)>,
@@ -244,6 +254,7 @@ impl Registrant {
         Ok(())
     }
 
+    /// Sends the health and the reason to the TTL check, which restarts the TTL.
     async fn report(&self) -> Result<(), AgentError> {
         let request = Request::put(format!("/v1/self/checks/{}", escape(&self.check_id)));
         let output = String::from_iter(self.reason.chars().take(REASON_CHARS_MAX));
@@ -277,16 +288,18 @@ impl Registrant {
         }
 
         match outcome {
+            // The definition has the health, but not the reason.
             Ok(()) => self.report().await,
             Err(error) if is_taken(&error) => Err(AgentError::Replaced),
             Err(error) => Err(error),
         }
     }
 
-    /// The ETag of the instance, if this process should take it from its owner.
+    /// The ETag of the instance, if this process should take it from its owner. `failing_since` is the
+    /// `owner_failing_since` that the previous renewal left.
     async fn find_failed_owner(&mut self, failing_since: Option<Instant>) -> Option<HeaderValue> {
-        // If this process is critical too, taking over gains nothing. It would only keep a frozen owner out of
-        // discovery once that resumes.
+        // If this process is critical too, taking over gains nothing. It could even do harm: an owner that was only
+        // frozen would resume, find itself replaced, and stay out of discovery.
         if self.health == Health::Critical {
             return None;
         }
@@ -302,7 +315,8 @@ impl Registrant {
         let is_failing = checks.iter().any(AgentCheck::is_failing);
         let since = is_failing.then(|| failing_since.unwrap_or_else(Instant::now))?;
         self.owner_failing_since = Some(since).filter(|since| since.elapsed() < self.options.ttl);
-        self.owner_failing_since.is_none().then_some(etag)
+        let has_failed_for_a_ttl = self.owner_failing_since.is_none();
+        has_failed_for_a_ttl.then_some(etag)
     }
 
     /// Keeps a drained instance from being removed. After `deregister_after`, the agent removes an instance that stays
@@ -323,6 +337,7 @@ impl Registrant {
         };
         if owned.is_drained {
             self.register(Some((IF_MATCH, owned.etag))).await?;
+            // Registering leaves the state of an existing check as it is, so only the report makes it critical.
             return self.report().await;
         }
 
@@ -340,7 +355,8 @@ impl Registrant {
 
     /// The ETag and the checks of the agent's instance with this ID.
     async fn read(&self) -> Result<(HeaderValue, Vec<api::CheckState<'static>>), AgentError> {
-        // The ETag is read first, so that it cannot be that of a later owner.
+        // The ETag is read first. If a successor registers between the two requests, the ETag is then outdated, and a
+        // change that depends on it fails. In the other order, that change would hit the successor.
         let definition = self.client.send(Request::get(self.path()), None).await?;
         let etag = definition.headers().get(ETAG);
         let etag = etag.ok_or_else(|| AgentError::Response("no ETag".into()))?;
@@ -360,7 +376,8 @@ impl Registrant {
     }
 
     fn definition(&self) -> Value {
-        // A drained instance awaits its program's return for as long as that takes.
+        // After `deregister`, only a drained instance is registered. It must stay until its program returns, however
+        // long that takes.
         let deregister_after = (!self.has_ended).then_some(self.options.deregister_after);
         let check = json!({
             "id": self.check_id,

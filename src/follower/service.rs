@@ -3,6 +3,9 @@
 //! The query asks for all of the service's instances, and this client selects the healthy ones, as a member would. It
 //! does not ask the agent for only the `passing` ones, because an agent that has lost contact with its cluster refuses
 //! that query. The client would then miss changes of that agent's own instances, such as drains.
+//!
+//! Each response becomes an `Observation`: the instances that might get traffic, and the members for which that list
+//! is reliable. The `Feed` chooses among them, and publishes the result to the program's `FollowedService`.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -40,7 +43,9 @@ impl AgentClient {
     /// applies in addition to the selection's.
     #[must_use]
     pub fn follow_service(&self, selection: &Selection) -> FollowedService {
-        let feed = Feed::new(selection, random());
+        // The seed decides the first pick, so that short-lived clients do not all call the same instance.
+        let seed = random();
+        let feed = Feed::new(selection, seed);
         feed.set_stale("the agent has not responded yet".into());
         let handle = feed.handle();
         let Some(service) = selection.service() else {
@@ -52,6 +57,7 @@ impl AgentClient {
             path += &format!("&tag={}%3D{}", escape(key), escape(value));
         }
 
+        // This resolves when the program has dropped all handles.
         let closed = feed.closed();
         let poller = Poller {
             client: self.clone(),
@@ -84,7 +90,8 @@ impl Poller {
     async fn run(mut self) {
         loop {
             let Err(error) = self.follow().await;
-            if self.feed.set_stale(error.to_string()) {
+            let is_new_reason = self.feed.set_stale(error.to_string());
+            if is_new_reason {
                 self.has_warned = true;
                 let agent = self.client.agent.address();
                 let service = self.feed.selection().service();
@@ -103,6 +110,7 @@ impl Poller {
     /// Updates the feed over one connection, until that fails.
     async fn follow(&mut self) -> Result<!, AgentError> {
         let mut connection = self.client.connect().await?;
+        // A query without an index is answered at once.
         let first = self.client.poll(&mut connection, &self.path, STALE_WAIT);
         let mut listing: api::ServiceInstances<'_> = first.await?;
         if std::mem::take(&mut self.has_warned) {
@@ -112,6 +120,7 @@ impl Poller {
             );
         }
 
+        // Empty lists are held back until this time, or until the agent lists an instance again.
         let mut recovery_end = self.had_instances.then(|| Instant::now() + RECOVERY_TIME);
         loop {
             let next = format!("{}&index={}", self.path, listing.index);
@@ -171,7 +180,9 @@ fn tier(listed: &api::ServiceInstance<'_>) -> Option<Tier> {
         .is_some_and(|details| details.hidden_by_isolation);
     match listed.doubt.as_deref() {
         Some(api::ServiceInstance::LEAVING) => Some(Tier::Withdrawn),
+        // The agent has lost the member together with most of the cluster, so the instance may still be running.
         Some(_) => Some(Tier::InDoubt),
+        // The instance is critical only because the agent has lost contact with all of its peers.
         None if is_hidden => Some(Tier::Hidden),
         None if listed.routable => Some(Tier::Confirmed),
         // Only a suspicion keeps a healthy instance from being routable.
@@ -195,6 +206,7 @@ fn candidate(listed: api::ServiceInstance<'_>, tier: Tier) -> Result<KnownInstan
     let ip: Option<IpAddr> = listed.address.parse().ok();
     let details = listed.details.ok_or("an instance has no details")?;
 
+    // The other checks are those of the member as a whole.
     let own_checks = listed
         .checks
         .into_iter()
@@ -209,13 +221,14 @@ fn candidate(listed: api::ServiceInstance<'_>, tier: Tier) -> Result<KnownInstan
         checks: own_checks.map(check).collect(),
         ..ServiceInstance::new(listed.service, listed.port)
     };
+    let has_faulty_link = details.prefer_others;
     let found = DiscoveredInstance {
         member: name(&listed.member)?,
         member_ip: details.member_ip,
         generation: Generation(details.generation),
         instance,
         health,
-        has_faulty_link: details.prefer_others,
+        has_faulty_link,
     };
 
     let distance = match (details.same_zone, details.same_region) {
@@ -227,7 +240,8 @@ fn candidate(listed: api::ServiceInstance<'_>, tier: Tier) -> Result<KnownInstan
         found,
         tier,
         distance,
-        mark: details.prefer_others.then_some(if details.may_omit {
+        // A member with a faulty link chooses whether its instances are left out where possible, or only come last.
+        mark: has_faulty_link.then_some(if details.may_omit {
             MarkEffect::Omit
         } else {
             MarkEffect::Demote

@@ -1,4 +1,7 @@
 //! The member table as reported by an agent.
+//!
+//! An agent that has lost contact with all other members is *isolated*. It lists them as dead, although the fault may
+//! be in its own network.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -26,7 +29,8 @@ pub struct View {
     pub fingerprint: u64,
     /// All listed members, sorted by name.
     pub members: Vec<FollowedMember>,
-    /// The lost members that may still be running, by name.
+    /// The members that the agent has lost together with most of the cluster, and that may still be running. Each has
+    /// the addresses of its instances to which the agent could not connect.
     doubts: BTreeMap<String, Doubt>,
 }
 
@@ -47,7 +51,7 @@ pub struct FollowedMember {
     pub services: Vec<Service>,
     /// Whether the member is in maintenance.
     pub in_maintenance: bool,
-    /// Whether the agent reached this verdict while isolated from all other members.
+    /// Whether the member is shown as dead only because the agent is isolated from all other members.
     pub isolated_verdict: bool,
 }
 
@@ -103,6 +107,7 @@ impl View {
             // An agent that its peers cannot reach is dead to them, so it must not own keys in its own view either.
             // Only the agent's own row can have this attribute.
             let is_unreachable = member.tags.contains_key(Attribute::Unreachable.key());
+            // An isolated agent keeps its peers in the ring, so that it does not claim every key.
             (member.status.is_active() || member.isolated_verdict) && !is_unreachable
         };
         // A member without an address has not sent its tags yet, so its zone and weight are unknown.
@@ -128,6 +133,7 @@ impl View {
         selection.choose(self.candidates(selection, FollowedMember::state))
     }
 
+    /// The instances that `selection` chooses from. `state` decides how likely a member's instances are to be running.
     fn candidates<'a>(
         &'a self,
         selection: &Selection,
@@ -154,7 +160,7 @@ impl View {
 #[cfg(feature = "tower")]
 impl View {
     /// Like [`instances`](Self::instances), but falls back on members that the agent has lost and that may still be
-    /// running.
+    /// running. The *hidden* ones, which it has lost through its own isolation, are the last resort.
     pub(super) fn offered<'a>(&'a self, selection: &Selection) -> Vec<DiscoveredInstance> {
         let is_isolated = self.is_of_an_isolated_agent();
         let state = |member: &'a FollowedMember| {

@@ -1,4 +1,9 @@
-//! Converts log entries to JSON and back.
+//! Converts the entries of a node's event log to JSON and back.
+//!
+//! An entry describes a change of a member or of an instance's health, or a *user event*: a message that one member,
+//! its *origin*, sends to the cluster. An origin numbers its events, and a *gap* is a range that this node has missed.
+//! If two different events have the same idempotency key, one wins. The loser is *overruled* if this node has already
+//! logged it, and *rejected* otherwise.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -296,14 +301,14 @@ impl api::UserEvent {
     }
 }
 
-/// The origin's timestamp, which may be out of range if its clock is wrong.
+/// The origin's timestamp. One that is out of range, as from a wrong clock, becomes the Unix epoch.
 fn sent(event: &UserEvent) -> SystemTime {
     let since = Duration::from_millis(event.unix_ms);
     let sent = SystemTime::UNIX_EPOCH.checked_add(since);
     sent.unwrap_or(SystemTime::UNIX_EPOCH)
 }
 
-/// The delivery that `word` names.
+/// The delivery guarantee that `word` names, such as `at-least-once`.
 pub(crate) fn delivery(word: &str) -> Option<Delivery> {
     let mut all = Delivery::ALL.into_iter();
     all.find(|delivery| delivery.as_str() == word)

@@ -2,6 +2,9 @@
 //!
 //! A *case* is the detector's record of one silent member. Its reports give times as ages, and JSON gives timestamps,
 //! so each conversion takes the `time` to which the ages refer.
+//!
+//! *Phi* measures the suspicion, in *decades*: one unit is a factor of ten. A *witness* is a peer that was asked
+//! to ping the member, and reported that it got no answer either.
 
 use std::time::{Duration, SystemTime};
 
@@ -67,6 +70,7 @@ impl api::Case {
         }
     }
 
+    /// JSON has `phi` and the number of `witnesses` only in the enclosing evidence, so the caller passes them in.
     fn into_report(self, time: SystemTime, phi: f64, witnesses: usize) -> Option<CaseReport> {
         let mut phases = CasePhase::ALL.iter();
         let witnessed = self.witnessed_by.into_iter();

@@ -1,4 +1,7 @@
 //! Converts members to JSON.
+//!
+//! *Attributes* are data that rumord itself keeps in a member's tags, under reserved keys. JSON lists them apart from
+//! the operator's tags. Their main reader is a `Follower`, which copies the table over HTTP without being a member.
 
 use std::borrow::Cow;
 
@@ -13,7 +16,7 @@ impl<'a> api::Member<'a> {
         Self::cached(member, None)
     }
 
-    /// Like [`new`](Self::new), but compresses a member's definitions only once.
+    /// Like [`new`](Self::new), but takes the compressed service definitions from `cache` if it has them.
     pub(crate) fn cached(member: &'a MemberView, cache: Option<&ServiceCache>) -> Self {
         let metadata = member.metadata.as_deref();
         let definitions = compressed_definitions(member, cache);
@@ -34,6 +37,7 @@ impl<'a> api::Member<'a> {
             since: timestamp(member.since),
             tags: api::UserTags::of(metadata),
             services: api::Service::summary(metadata),
+            // The full name and the ephemeral retention have fields of their own, and the definitions follow below.
             attributes: [
                 Attribute::Health,
                 Attribute::Voter,
@@ -58,7 +62,8 @@ impl<'a> api::Member<'a> {
                 .map(|retention| retention.as_secs()),
             wire_version: metadata.map(|metadata| metadata.wire.max),
             isolated_verdict: member.isolated_verdict,
-            // A member that only the store remembers is listed as dead without a verdict, and this says why.
+            // A `stored` member is known only from this node's store on disk. It is listed as dead although the failure
+            // detector has not judged it, and `rule` says so.
             rule: member.stored.then_some("stored".into()),
         }
     }
@@ -75,6 +80,7 @@ fn compressed_definitions<'a>(
         Some(index) => index.compressed().map(Into::into),
         None => compress_definitions(attribute),
     };
+    // An attribute that is not in text form, such as one that is compressed already, is passed on as it is.
     Some(compressed.map_or(attribute.into(), Cow::Owned))
 }
 

@@ -1,4 +1,5 @@
-//! Converts an unreachable pair of members, with its likely cause.
+//! Converts a report that one member, the *observer*, cannot reach another, the *subject*, to JSON. It adds the likely
+//! cause in words.
 
 use super::format::timestamp;
 use crate::api;

@@ -1,4 +1,7 @@
 //! Generations, statuses, and the precedence of claims about a member.
+//!
+//! Members gossip *claims* about each other's status, and every node keeps the highest. A member that hears itself
+//! called suspect or dead *refutes* that by sending a higher claim.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -30,8 +33,8 @@ impl Incarnation {
         Incarnation(self.0.saturating_add(1))
     }
 
-    /// Whether `next` is plausible in the same generation. Each refutation takes seconds, and a
-    /// claim far ahead could leave no higher value to refute it with.
+    /// Whether `next` is plausible in the same generation. A real counter grows slowly, because each refutation takes
+    /// seconds. A false claim far ahead could leave the member no higher value to refute it with.
     #[must_use]
     pub const fn accepts(self, next: Incarnation) -> bool {
         next.0 <= self.0.saturating_add(INCARNATION_JUMP_MAX)
@@ -119,10 +122,16 @@ impl fmt::Display for Status {
 
 /// A claim about a member's state, ordered by precedence.
 ///
-/// The greater claim wins. Claims compare by generation; then `forgotten`, which cannot be refuted; then `strikes`, so
-/// that a member that was evicted (declared dead for heavy packet loss) stays dead until it adopts the raised count
-/// itself; then node id, which separates two processes with the same generation; then whether the member has left; then
-/// incarnation; and finally status.
+/// The greater claim wins. Claims compare by these parts, in this order:
+///
+/// 1. The generation, so that a restart overrides everything about the previous run.
+/// 2. `forgotten`, which therefore cannot be refuted.
+/// 3. `strikes`. An *eviction* declares a member dead for heavy packet loss, and raises this count. A higher
+///    incarnation cannot refute that, so the member stays dead until it adopts the raised count itself.
+/// 4. The node id, which separates two processes with the same generation.
+/// 5. Whether the member has left, so that no incarnation undoes a leave.
+/// 6. The incarnation.
+/// 7. The status.
 ///
 /// ```
 /// use rumord::internals::member::{Generation, Incarnation, Status, StatusClaim};
@@ -151,8 +160,8 @@ impl StatusClaim {
     /// Maximum eviction count accepted for a previously unknown member. This generous bound keeps a false claim from
     /// exhausting the counter.
     pub const STRIKES_FIRST_MAX: u16 = 1024;
-    /// Maximum accepted increase of the eviction count. A member stays out for a while after each eviction, so that
-    /// many take hours.
+    /// Maximum accepted increase of the eviction count. A member stays out for a while after each eviction, so a
+    /// node would have to miss hours of gossip to fall this far behind.
     const STRIKES_MISSED_MAX: u16 = 16;
 
     /// Whether the eviction count of `claim`, about the same process, is plausible.

@@ -6,7 +6,10 @@
 //! commutative, associative and idempotent.
 //!
 //! A removed key leaves a *tombstone*, an entry without its secret, so that a merge with an older keyring does not
-//! bring the key back.
+//! bring the key back. Only a limited number of tombstones is kept, and `Keyring::forgotten` stands in for the rest.
+//!
+//! One member may remove a key while another makes it the primary key. After the merge, that entry is marked as removed
+//! but keeps its secret, until another key becomes primary.
 
 use std::fmt;
 use std::sync::Arc;
@@ -220,14 +223,14 @@ impl Keyring {
         forgotten: u64,
     ) -> Result<Self, MalformedKeyring> {
         let entries: SortedMap<KeyId, KeyringEntry> = entries.into_iter().collect();
-        let fits = |(id, entry): (&KeyId, &KeyringEntry)| match &entry.key {
+        let is_consistent = |(id, entry): (&KeyId, &KeyringEntry)| match &entry.key {
             Some(key) => key.id() == *id,
             None => entry.removed,
         };
         let has_primary = entries
             .get(&primary)
             .is_some_and(|entry| entry.key.is_some());
-        if entries.len() > KEYRING_ENTRIES_MAX || !has_primary || !entries.iter().all(fits) {
+        if entries.len() > KEYRING_ENTRIES_MAX || !has_primary || !entries.iter().all(is_consistent) {
             return Err(MalformedKeyring);
         }
         Ok(Keyring {
@@ -328,6 +331,7 @@ impl Keyring {
         change: &KeyringChange,
         author: NameHash,
     ) -> Result<bool, KeyringError> {
+        // These two differ only for a removed key that is still the primary key: it is installed, but not kept.
         let installed = |id: KeyId| self.key(id).is_some();
         let is_kept = |id: KeyId| self.entries.get(&id).is_some_and(|entry| !entry.removed);
         match *change {
@@ -357,7 +361,7 @@ impl Keyring {
     /// Whether the primary key was set by a [`KeyringChange::Use`] rather than by a key file.
     #[must_use]
     pub fn is_rotated(&self) -> bool {
-        // The file's keys have the count 0, and 1 once they are replicated.
+        // The file's keys have the count 0, and 1 once they are replicated. Every change gets a higher count.
         self.primary_at.count > 1
     }
 
@@ -429,7 +433,7 @@ impl Keyring {
         self.sum() != before
     }
 
-    /// Drops entries that `other` has pruned.
+    /// Drops the entries that `other` lacks and that are no newer than its pruned tombstones. They count as removed.
     fn drop_pruned_by(&mut self, other: &Keyring) {
         let primary = self.primary;
         self.entries.retain(|id, mine| {

@@ -34,7 +34,8 @@ pub const METADATA_ENTRIES_MAX: usize = 256;
 /// Maximum total of a record's tags, services and service tags. It keeps the encoding overhead
 /// within one frame.
 pub const METADATA_ENTRIES_TOTAL_MAX: usize = 4096;
-/// Longest tag key on the wire, in bytes. Longer keys are escaped.
+/// Longest tag key on the wire, in bytes. A longer key is *escaped*: the tag travels under a hash of its key, with
+/// `KEY=VALUE` as the value.
 pub const TAG_KEY_BYTES_MAX: usize = 64;
 /// Maximum duration of a maintenance window.
 pub const MAINTENANCE_MAX: Duration = Duration::from_hours(24);
@@ -150,7 +151,8 @@ pub enum MetadataError {
     },
 }
 
-/// The limit to name in an error, which carries only the count. A count within the larger limit broke the smaller one.
+/// The limit to name in `TooMany`, which carries only the count. A count that was refused although it is within
+/// `TAGS_MAX` is taken to have exceeded the smaller limit of one record.
 fn count_limit(count: usize) -> usize {
     if count > TAGS_MAX {
         TAGS_MAX
@@ -219,30 +221,30 @@ impl Metadata {
 
     /// Checks the limits on the whole metadata, which may be larger than one record.
     fn check_limits(&self) -> Result<(), MetadataError> {
-        let mut tags = 0;
-        let mut bytes = 0;
-        let mut attributes = 0;
+        let mut tag_count = 0;
+        let mut tag_bytes = 0;
+        let mut attribute_bytes = 0;
         for (key, value) in self.tags.iter() {
             if Attribute::is_exempt_from_tag_limits(key) {
-                attributes += value.len();
+                attribute_bytes += value.len();
             } else {
-                tags += 1;
-                bytes += key.len() + value.len();
+                tag_count += 1;
+                tag_bytes += key.len() + value.len();
             }
         }
 
         // The limit applies to the tags as their owner set them, which escaping only lengthens. Unescaping hashes every
         // escaped key, so it is done only if the escaped size is over the limit.
-        if bytes > TAG_BYTES_MAX {
-            bytes = tags::unescape(&self.tags)
+        if tag_bytes > TAG_BYTES_MAX {
+            tag_bytes = tags::unescape(&self.tags)
                 .map(|(key, value)| key.len() + value.len())
                 .sum();
         }
 
-        check_count(tags, TAGS_MAX)?;
+        check_count(tag_count, TAGS_MAX)?;
         check_count(self.service_entries(), METADATA_ENTRIES_TOTAL_MAX)?;
-        check_size(bytes, TAG_BYTES_MAX)?;
-        check_size(attributes, ATTRIBUTE_BYTES_MAX)?;
+        check_size(tag_bytes, TAG_BYTES_MAX)?;
+        check_size(attribute_bytes, ATTRIBUTE_BYTES_MAX)?;
         check_size(self.service_bytes(), METADATA_BYTES_MAX)
     }
 

@@ -13,6 +13,7 @@ pub const NAME_BYTES_MAX: usize = 63;
 /// Longest name that [`NodeName::shorten`] accepts: the limit of a DNS name.
 const FULL_NAME_BYTES_MAX: usize = 253;
 
+/// Keeps the hashes of names apart from other uses of the hash.
 const NAME_HASH_DOMAIN: u64 = 1;
 
 /// The name of a member: 1 to 63 bytes of `[A-Za-z0-9._-]`, unique in a cluster ignoring case.
@@ -75,6 +76,7 @@ impl NodeName {
     /// The name is empty, longer than 253 bytes, or contains a forbidden character.
     pub fn shorten(full: &str) -> Result<Self, NameError> {
         if !(NAME_BYTES_MAX + 1..=FULL_NAME_BYTES_MAX).contains(&full.len()) {
+            // A short name is accepted as it is, and one that is too long to shorten gets its error.
             return full.parse();
         }
         check_characters(full.as_bytes())?;

@@ -24,8 +24,8 @@ pub struct HeartbeatState {
 }
 
 impl HeartbeatState {
-    /// Whether `next` is newer than `self`, and not so far ahead that it could freeze the counter
-    /// (scylladb/scylladb#2419).
+    /// Whether `next` is newer than `self`, and not implausibly far ahead. After accepting a huge version, a node
+    /// would ignore every real heartbeat as older (scylladb/scylladb#2419).
     #[must_use]
     pub fn accepts(self, next: HeartbeatState) -> bool {
         if next.generation != self.generation {

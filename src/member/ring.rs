@@ -126,8 +126,9 @@ impl PartialEq for Ring {
 #[derive(Clone, PartialEq, Debug)]
 struct Entry {
     member: RingMember,
+    /// The hash of the member's name.
     hash: [u8; 8],
-    /// Equal for members of one zone.
+    /// The zone's position among the sorted zones, which is below the number of members.
     zone: usize,
 }
 
@@ -136,6 +137,7 @@ struct Entry {
 struct Score {
     /// The smallest wins.
     number: f64,
+    /// The member's position in `Ring::entries`.
     index: usize,
 }
 
@@ -190,10 +192,10 @@ impl Ring {
         let mut scores: Vec<Score> = self.scores(key.as_ref()).collect();
         scores.sort_unstable_by(Score::order);
         // The best member of each zone is in round 0, the second best in round 1, and so on.
-        let mut seen = vec![0_usize; self.entries.len()];
+        let mut seen_per_zone = vec![0_usize; self.entries.len()];
         let mut rounds: Vec<(usize, usize)> = Vec::with_capacity(scores.len());
         for score in scores {
-            let seen = &mut seen[self.entries[score.index].zone];
+            let seen = &mut seen_per_zone[self.entries[score.index].zone];
             rounds.push((*seen, score.index));
             *seen += 1;
         }
@@ -243,12 +245,13 @@ impl Ring {
 
 /// An exponential variate of the rate `weight`: the chance to be the smallest of several is
 /// proportional to the weight (Schindelhauer and Schomaker, *Weighted Distributed Hash Tables*,
-/// SPAA 2005). The logarithm is the same on every machine.
+/// SPAA 2005). It uses `libm`, whose logarithm is the same on every machine, unlike the standard library's.
 fn score(key: [u8; 8], member: [u8; 8], weight: u32) -> f64 {
     let mut both = [0; 16];
     both[..8].copy_from_slice(&key);
     both[8..].copy_from_slice(&member);
-    // 52 bits plus half a step, so the value is never 0 or 1.
+    // The top 52 bits of the hash become a uniform value between 0 and 1. Half a step is added, so that it is never 0
+    // and the logarithm is finite.
     let share = ((keyed_hash(SCORE_DOMAIN, &both) >> 12) as f64 + 0.5) / (1_u64 << 52) as f64;
     -libm::log(share) / f64::from(weight.min(WEIGHT_MAX))
 }

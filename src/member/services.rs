@@ -4,6 +4,9 @@
 //! and nothing else is sent. Otherwise `services` is empty, and two *attributes* (tags with reserved keys) carry the
 //! whole set: one has the definitions, and the other the states of the checks. *Node checks* apply to all of a member's
 //! instances.
+//!
+//! Members gossip their metadata in a *record* of at most `METADATA_BYTES_MAX`. The definitions are kept as text in
+//! memory, and are compressed in a record. The `Compression` that functions here take caches that compressed form.
 
 pub(super) mod compression;
 pub(super) mod encoding;
@@ -197,6 +200,7 @@ impl ServiceSet {
         self.node_checks.iter().try_for_each(Check::validate)
     }
 
+    /// The set as plain services, if that form loses nothing and fits into a record.
     fn as_plain(&self) -> Option<Vec<Service>> {
         if !self.node_checks.is_empty() || self.instances.len() > METADATA_ENTRIES_MAX {
             return None;
@@ -252,6 +256,7 @@ impl Metadata {
         self.tags.insert(states.into(), encoding::states(set, 0));
 
         if self.has_check_outputs() {
+            // Every check gets an equal share of the space, even while it is passing.
             let wanted = set.checks().count().max(1) * encoding::OUTPUT_BYTES_MAX;
             let spare = self.spare_bytes(compression, wanted);
             self.tags
@@ -290,9 +295,12 @@ impl Metadata {
             .map_or(0, |binary| binary.len());
         within("bytes of service definitions", bytes, DEFINITION_BYTES_MAX)?;
         let states = self.attribute(Attribute::Health).unwrap_or_default();
+        // The state of each check ends in `|`. Unlike in `validate`, the checks that applications report count here.
+        // A change that only reports health skips these limits, so it is still never refused for that.
         within("health checks", states.matches('|').count(), CHECKS_MAX)?;
+        let wanted_free = 0;
         Ok(check_size(
-            self.attribute_bytes(compression, 0),
+            self.attribute_bytes(compression, wanted_free),
             METADATA_BYTES_MAX,
         )?)
     }

@@ -15,7 +15,9 @@ use crate::connector::tls::verifier::TrustStore;
 /// Certificates and a key in PEM format.
 #[derive(Clone, Default)]
 pub(super) struct Certificates {
+    /// The CA certificates. `None` stands for the system's.
     trusted: Option<Vec<u8>>,
+    /// The client's certificate chain and its private key.
     own: Option<(Vec<u8>, Zeroizing<Vec<u8>>)>,
 }
 

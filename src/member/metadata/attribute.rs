@@ -1,7 +1,8 @@
 //! Member data that travels as tags with reserved keys.
 //!
-//! New fields in a member's record would break older releases, and those do not forward the extensions of a message
-//! either. Every member does store and forward tags unchanged, even those that it does not know.
+//! Tags are the one place for new data that works in a cluster of mixed releases. An older release cannot read a new
+//! field in a member's record, and does not forward the extensions of a message. But it stores and forwards all tags
+//! unchanged, even those that it does not know.
 
 use std::time::Duration;
 
@@ -24,7 +25,7 @@ pub enum Attribute {
     /// Present while no probe reaches the member's address, so that it stays dead for its peers.
     Unreachable,
     /// The fault that the member has found in its own network link: `loss` or `outages`. Lookups list its
-    /// instances last. If `,omit` follows, they leave out those that others can replace.
+    /// instances last. If the value ends in `,omit`, lookups leave out an instance that another member's can replace.
     LinkFault,
     /// The lock group that the member has used, whose leases may still run.
     LockGroup,

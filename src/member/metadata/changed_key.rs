@@ -20,7 +20,8 @@ pub enum ChangedKey {
 }
 
 impl ChangedKey {
-    /// The tags that differ between two maps in wire form.
+    /// The tags that differ between two maps in wire form, where some keys are escaped. The result has the original
+    /// keys, and leaves out the tags that rumord itself maintains.
     pub(crate) fn of_tags<'a>(
         old: &'a SharedTags,
         new: &'a SharedTags,

@@ -92,6 +92,7 @@ impl SharedTags {
     pub(crate) fn replace(&mut self, tags: Tags) {
         let mut old = self.0.iter().peekable();
         let entries = tags.into_iter().map(|tag| {
+            // Both maps are sorted by key, so the old entries before this key are not needed any more.
             while old.next_if(|entry| entry.0 < tag.0).is_some() {}
             let kept = old.next_if(|entry| ***entry == tag);
             kept.map_or_else(|| Arc::new(tag), Arc::clone)
@@ -99,7 +100,7 @@ impl SharedTags {
         self.0 = entries.collect();
     }
 
-    /// The entries that differ, each as it is here and in `new`.
+    /// The entries that differ, each as `[old, new]`. A side that lacks the key is `None`.
     pub(crate) fn differences<'a>(
         &'a self,
         new: &'a Self,
@@ -108,7 +109,7 @@ impl SharedTags {
             true => Ordering::Equal,
             false => old.0.cmp(&new.0),
         };
-        // `Arc` compares the pointers first.
+        // Shared entries cost little here too, because `!=` on an `Arc` compares the pointers first.
         outer_join(&self.0, &new.0, by_key)
             .filter(|[old, new]| old != new)
             .map(|entries| entries.map(|entry| entry.map(pair)))

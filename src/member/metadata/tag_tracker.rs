@@ -1,4 +1,7 @@
 //! Finds the tags under a prefix that differ from what a reader was last told.
+//!
+//! The reader is a subscriber that takes changes at its own pace with `pop`. If a tag changes several times in between,
+//! the reader gets only its latest value.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
@@ -31,8 +34,8 @@ pub struct TagTracker {
     latest: BTreeMap<NodeName, Arc<Metadata>>,
     /// The tags that have changed since the reader was last told, each with the value that the reader still has.
     outdated: BTreeMap<MemberKey, Option<String>>,
-    /// The outdated tags that the current pass has yet to report. A pass ends before the next begins, so that tags that
-    /// change often cannot starve the rest.
+    /// The outdated tags that the current round has yet to report. A round ends before the next begins, so that tags
+    /// that change often cannot starve the rest.
     round: VecDeque<MemberKey>,
 }
 

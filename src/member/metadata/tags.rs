@@ -1,7 +1,9 @@
 //! Member tags whose keys the wire format does not allow.
 //!
-//! Receivers reject a record with such a key. The tag therefore travels under a key made from its
-//! hash, with `KEY=VALUE` as the value.
+//! The wire format allows keys of up to 64 letters, digits, `_`, `.` and `-`, and receivers reject a record with any
+//! other. Such a tag is therefore *escaped*: `a/b=1` travels as the key `_rumord.tag.HASH`, with the value `a/b=1`.
+//!
+//! The same map also holds *attributes*, which rumord itself maintains under reserved keys.
 
 pub(crate) use super::is_wire_key;
 use crate::member::{Attribute, Metadata, SharedTags, TagMap, Tags, keyed_hash};
@@ -97,7 +99,8 @@ impl Metadata {
         get(&self.tags, key)
     }
 
-    /// A copy in which the tag `key` has `value`, unless that changes nothing. Attributes stay as they are.
+    /// A copy in which the tag `key` has `value`, or is removed if that is `None`. Returns `None` if nothing would
+    /// change, or if `key` belongs to an attribute.
     pub(crate) fn with_tag(&self, key: &str, value: Option<&str>) -> Option<Metadata> {
         if Attribute::is_reserved(key) || self.tag(key) == value {
             return None;

@@ -14,7 +14,7 @@
 //! | Also a commit hash in `Meta` | About 520 |
 //! | Further random values | About 400 |
 //!
-//! The counts of instances, checks and tags are limited as they are read.
+//! This module limits only the size. The reader of the text form limits the counts of instances, checks and tags.
 
 use std::fmt;
 use std::io::Write;
@@ -34,6 +34,7 @@ pub(super) const DEFINITION_BYTES_MAX: usize = 512 * 1024;
 const EXPANDED_BYTES_MAX: usize = DEFINITION_BYTES_MAX + 576 * 1024;
 /// The level of deflate. Members compare hashes of the compressed bytes, so all must use the same level.
 const LEVEL: u8 = 4;
+/// Keeps the hashes of definitions apart from other uses of the hash.
 const HASH_DOMAIN: u64 = 33;
 
 /// Compresses definitions. Returns `None` unless they are in text form.
@@ -64,6 +65,7 @@ pub(super) fn expand_known(compressed: &str) -> Option<(String, bool)> {
     Some((text, converter.input.is_empty()))
 }
 
+/// Converts the text form to the binary one. Returns `None` if it is malformed or has trailing data.
 pub(super) fn to_binary(text: &str) -> Option<Vec<u8>> {
     let mut converter = Converter {
         input: text.strip_prefix(MARK)?.as_bytes(),
@@ -79,7 +81,8 @@ enum Form {
     Binary,
 }
 
-/// Copies definitions field by field from one form into the other. Only the numbers differ between the forms.
+/// Copies definitions field by field from one form into the other. Only the numbers differ between the forms:
+/// a number is `DIGITS:` in text, while in binary a count or a length takes four bytes, and any other number two.
 struct Converter<'a> {
     input: &'a [u8],
     output: Vec<u8>,
@@ -93,7 +96,7 @@ impl Converter<'_> {
             (0..4).try_for_each(|_| self.number(2).map(drop))?; // The port, two weights and the flags.
             self.list(1)?; // The tags.
             self.list(2)?; // The keys and values of `Meta`.
-            self.list(4)?; // The checks.
+            self.list(4)?; // The checks, each with an ID, name, kind and notes.
         }
         self.list(4) // The checks of the node itself.
     }
@@ -126,7 +129,8 @@ impl Converter<'_> {
                 let wide = number as u64;
                 self.output
                     .extend_from_slice(&wide.to_be_bytes()[8 - width..]);
-                (wide >> (8 * width) == 0).then_some(number)
+                let fits_width = wide >> (8 * width) == 0;
+                fits_width.then_some(number)
             }
         }
     }
@@ -175,7 +179,7 @@ impl fmt::Debug for Compression {
     }
 }
 
-/// The first character of the definitions. Their compressed form never contains it.
+/// The first character of definitions in text form. It tells the forms apart, since unpadded base64 never contains it.
 pub(super) const MARK: char = '=';
 
 /// The decimal number at the start of `bytes`, and its length including the colon.

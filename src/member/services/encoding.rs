@@ -4,6 +4,9 @@
 //! One attribute has the *definitions* of the instances and checks. A number is written as `DIGITS:`, a text as its
 //! length and its bytes, and a list as its length and its items, so that all can be read in place. The other has the
 //! *states* of the checks, in the same order. A change of health therefore leaves the definitions untouched.
+//!
+//! For example, the tags `a` and `bc` are the list `2:1:a2:bc`. A passing check and a critical one have the states
+//! `p|ctimed out|`.
 
 use std::borrow::Cow;
 use std::fmt::Write;
@@ -19,6 +22,7 @@ pub(super) const OUTPUT_BYTES_MAX: usize = 200;
 /// Maximum checks, including the one per instance through which an application reports its health.
 const ALL_CHECKS_MAX: usize = CHECKS_MAX + INSTANCES_MAX;
 
+/// Writes the definitions. They begin with `MARK`, which tells this text apart from its compressed form.
 pub(super) fn definitions(set: &ServiceSet) -> String {
     let mut writer = Writer(MARK.into());
     writer.list(set.instances.iter(), Writer::instance);
@@ -148,11 +152,11 @@ impl<'a> Texts<'a> {
         Some(number)
     }
 
-    fn short(&mut self) -> Option<u16> {
+    fn number_u16(&mut self) -> Option<u16> {
         self.number()?.try_into().ok()
     }
 
-    /// Takes a list of up to `limit` items with `fields` texts each, and returns its length too.
+    /// Takes a list of up to `limit` items with `fields` texts each, and returns their count and their encoding.
     fn list(&mut self, limit: usize, fields: usize) -> Option<(usize, &'a str)> {
         let count = self.number().filter(|&count| count <= limit)?;
         let start = self.0;
@@ -201,14 +205,16 @@ impl<'a> Reader<'a> {
 
     pub(super) fn instance(&mut self) -> Option<InstanceRef<'a>> {
         let fields = &mut self.fields;
+        // The fields are read in the order in which `Writer::instance` writes them. The fourth number has the flags.
+        // A tag is one text, and an entry of `meta` is two.
         Some(InstanceRef {
             id: fields.next()?,
             name: fields.next()?,
             address: Some(fields.next()?).filter(|address| !address.is_empty()),
-            port: fields.short()?,
-            weight: fields.short()?,
-            warning_weight: fields.short()?,
-            enable_tag_override: fields.short()? & 1 != 0,
+            port: fields.number_u16()?,
+            weight: fields.number_u16()?,
+            warning_weight: fields.number_u16()?,
+            enable_tag_override: fields.number_u16()? & 1 != 0,
             tags: fields.list(METADATA_ENTRIES_MAX, 1)?.1,
             meta: fields.list(METADATA_ENTRIES_MAX, 2)?.1,
             checks: self.checks()?,
@@ -270,6 +276,7 @@ impl<'a> InstanceRef<'a> {
         Texts(self.meta)
     }
 
+    /// The grant of a lock that the instance is tied to, if any. The ID of one of its checks names it.
     pub(super) fn lease(self) -> Option<Lease<'a>> {
         Lease::among(self.checks.iter().map(|check| check.id))
     }

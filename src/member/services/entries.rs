@@ -11,6 +11,7 @@ use crate::member::{Attribute, SharedTags};
 /// One encoded instance, or the node checks.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Entry<'a> {
+    /// The encoded fields that do not change with health. For an instance, the first is its ID.
     pub(crate) definition: &'a str,
     /// The states of its checks.
     pub(crate) states: &'a str,
@@ -53,6 +54,7 @@ impl<'a> Entries<'a> {
                 states,
             });
         }
+        // All that follows the instances belongs to the node checks, which apply to the whole member.
         let node_checks = Entry {
             definition: reader.fields.0,
             states: reader.states,

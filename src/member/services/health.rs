@@ -58,8 +58,10 @@ impl FromStr for Health {
     }
 }
 
-/// Whether an instance may receive traffic. A lookup that finds none falls back on the instances of
-/// members that were lost together with most of the cluster.
+/// Whether an instance may receive traffic.
+///
+/// Lookups have one more fallback, which this type does not cover. If all instances are unavailable, they offer those
+/// of members that were lost together with most of the cluster, since such members may still be running.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Availability {
@@ -84,7 +86,8 @@ impl Availability {
     }
 
     /// Selects the instances of one service that receive traffic: the available ones, or the
-    /// fallbacks if there are none. Most suspicions are false, so they never empty a service.
+    /// fallbacks if there are none. Most suspicions are false, so a suspicion alone must not leave a service
+    /// without instances.
     pub fn select<T>(candidates: impl IntoIterator<Item = (Self, T)>) -> Vec<T> {
         let mut available = Vec::new();
         let mut fallbacks = Vec::new();

@@ -3,6 +3,10 @@
 //! Decoded instances take several times the memory of their [encoding](super::encoding), so none is kept. An index is
 //! built for each *version* of a member's metadata. It lists the *keys* (tags and instances) that have changed since
 //! the previous version, and only those instances are parsed and validated again.
+//!
+//! The encoding consists of two *attributes*, which are tags with reserved keys. One has the *definitions* of the
+//! instances and their checks, and the other has the *states* of those checks. *Node checks* apply to all of a member's
+//! instances. A member whose services are *plain*, with only a name, a port and tags, lists them without attributes.
 
 #[cfg(test)]
 mod tests;
@@ -28,6 +32,7 @@ pub(crate) struct ServiceIndex {
     source: Option<Arc<Metadata>>,
     /// The definitions in text form, if the source has them in another: compressed, or as plain services.
     converted: Option<Box<str>>,
+    /// The status and output of each check, in the order of the definitions.
     states: Box<str>,
     /// The start of each instance, followed by that of the node checks.
     slots: Vec<Slot>,
@@ -131,8 +136,9 @@ impl ServiceIndex {
         let mut slots = Vec::with_capacity(count + 1);
         // The previous version is walked alongside. An instance whose bytes are unchanged is skipped without parsing.
         let mut known = previous.into_iter().flat_map(Self::instances).peekable();
+        // The definitions from the start of the preceding instance, and whether that instance was unchanged.
         let mut last = "";
-        let mut was_known = true;
+        let mut last_was_unchanged = true;
         for _ in 0..count {
             let start = slot(&reader);
             let rest = reader.fields.0;
@@ -144,6 +150,7 @@ impl ServiceIndex {
                 ),
                 None => {
                     let new = reader.instance()?;
+                    // The old instances up to this ID were changed or removed, and cannot match any later one.
                     let is_passed =
                         |old: &IndexedInstance<'_>| compare_folded(old.id(), new.id).is_le();
                     while known.next_if(is_passed).is_some() {}
@@ -153,10 +160,12 @@ impl ServiceIndex {
 
             // The IDs must ascend. Two unchanged instances in a row were already in order in the previous version.
             let id = |text| Texts(text).next().unwrap_or_default();
-            if !(was_known && unchanged.is_some()) && compare_folded(id(last), id(rest)).is_ge() {
+            let is_order_known = last_was_unchanged && unchanged.is_some();
+            if !is_order_known && compare_folded(id(last), id(rest)).is_ge() {
                 return None;
             }
-            (last, was_known) = (rest, unchanged.is_some());
+            last = rest;
+            last_was_unchanged = unchanged.is_some();
 
             let health =
                 read_states(states).fold(start.health, |worst, (status, _)| worst.max(status));
@@ -193,8 +202,8 @@ impl ServiceIndex {
                 .map(Arc::downgrade)
                 .unwrap_or_default();
 
-            // The derived values include the compressed attribute. Equal texts imply equal attributes only if neither
-            // text was converted.
+            // The derived values include the compressed attribute, so sharing them needs equal attributes. Equal texts
+            // prove that only if each text is the attribute itself, and was not converted from another form.
             let are_verbatim = self.converted.is_none() && previous.converted.is_none();
             if are_verbatim && is_same(self.text(), previous.text()) {
                 self.derived = Arc::clone(&previous.derived);
@@ -307,7 +316,7 @@ impl ServiceIndex {
         self.derived.compressed.get_or_init(compress).as_deref()
     }
 
-    /// Finds instances by position.
+    /// A function from a position to its instance. It looks up the text once for all calls.
     fn locator<'a>(&'a self) -> impl Fn(usize) -> IndexedInstance<'a> + Copy {
         let text = self.text();
         move |position| IndexedInstance {

@@ -169,7 +169,8 @@ impl ServiceInstance {
         self
     }
 
-    /// The grant of a lock that the instance is tied to, if any. Only the lock's latest holder is offered.
+    /// The grant of a lock that the instance is tied to, if any. The ID of one of its checks names it. Of the instances
+    /// that are tied to one lock, lookups offer only that of the latest holder.
     pub(crate) fn lease(&self) -> Option<Lease<'_>> {
         Lease::among(self.checks.iter().map(|check| check.id.as_str()))
     }
@@ -228,7 +229,8 @@ impl ServiceInstance {
         self.checks.iter().try_for_each(Check::validate)
     }
 
-    /// The name, port and tags, as far as a [`Service`] can represent them.
+    /// The instance as a [`Service`], the simpler form with only a name, a port and tags. That form has stricter rules:
+    /// it needs a port and a name that a member could have, and loses the tags whose keys the wire format forbids.
     pub(crate) fn to_service(&self) -> Option<Service> {
         to_service(&self.name, self.port, self.tag_pairs())
     }
@@ -269,7 +271,8 @@ impl From<&Service> for ServiceInstance {
 }
 
 impl Check {
-    /// The kind of the check that drains an instance or a node. The name is Consul's.
+    /// The kind of the check with which an operator *drains* an instance or a node: takes it out of discovery. The name
+    /// is Consul's.
     pub(crate) const DRAIN_KIND: &str = "maintenance";
 
     /// Explains a state other than passing in one line. Empty if the check is passing.
