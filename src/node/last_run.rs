@@ -20,10 +20,9 @@ const NAMED_MAX: usize = 5;
 /// contain a secret.
 pub(super) fn join_list(options: &NodeConfig) -> Vec<JoinEntry> {
     let addresses = options.join.iter().map(|text| {
-        JoinEntry::new(
-            text.clone(),
-            resolve::literals(std::slice::from_ref(text)).pop(),
-        )
+        // This is `None` for an entry that needs a lookup, such as a host name.
+        let literal_address = resolve::literals(std::slice::from_ref(text)).pop();
+        JoinEntry::new(text.clone(), literal_address)
     });
     let hash = |word: &String| format!("{:016x}", keyed_hash(COMMAND_DOMAIN, word.as_bytes()));
     let command = options
@@ -63,6 +62,7 @@ pub(super) fn saved_state(
 /// Warns that the node takes its new join list for a move to another cluster. The operator may only have replaced a
 /// seed, so the warning says how to return to the `former` peers.
 pub(super) fn warn_of_move(mut former: Vec<Remembered>) {
+    // The warning names the peers that were heard from most recently.
     former.sort_by_key(|peer| peer.silence);
     let (names, addresses): (Vec<_>, Vec<_>) = former
         .iter()
@@ -93,9 +93,11 @@ impl RunRecorder {
         join: impl Iterator<Item = &'a String>,
     ) {
         let mut run = core.last_run();
+        // The core knows only the join list that it started with, so the entries configured since are added.
         let entries = BTreeSet::from_iter(join.cloned().chain(run.join));
         run.join = entries.into_iter().collect();
-        // A node that has never been a member has no view, and so no cluster to remember.
+        // `view` describes the cluster, and is `None` if the node has never been a member. Nothing is saved then, so
+        // that a start with a wrong join list does not erase the previous record.
         if run.view.is_some() && self.saved.as_ref() != Some(&run) {
             store.record_last_run(self.saved.insert(run));
         }

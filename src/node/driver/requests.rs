@@ -1,4 +1,5 @@
-//! The operations that handles request. Each is atomic, since the driver owns the core.
+//! The operations that a node's handles ask of the driver, the task that owns the protocol core. Each is atomic,
+//! since no other task touches the core.
 //!
 //! An operation that needs the network takes a `reply`, which is answered when the core reports the result. The
 //! handle's methods, in `node::api`, document what each operation means.
@@ -44,6 +45,7 @@ impl Driver {
 
     pub(in crate::node) fn leave(&mut self, reply: Sender<LeaveReport>) {
         let timeout = self.leave_timeout;
+        // The leave waits only for earlier changes of the metadata to spread, so later ones are refused.
         self.is_metadata_final = true;
         // The leave withdraws this node's instances, but its own lookups keep them as a fallback. Local clients hold on
         // to the agent's last answer while it is away, so that must not be empty.
@@ -74,7 +76,7 @@ impl Driver {
         self.execute(Input::EventsPending(self.events.backlog().close()));
     }
 
-    /// Ends the loop after the next flush.
+    /// Ends the driver's loop, once it has sent the core's pending output.
     pub(in crate::node) fn stop(&mut self) {
         self.stopped = Some(StopCause::Requested);
     }
@@ -89,6 +91,7 @@ impl Driver {
         self.core().forgetting(name)
     }
 
+    /// Tests every transport to the active members.
     pub(in crate::node) fn examine(&mut self, reply: Sender<PathsReport>) {
         self.waiters.await_paths(reply);
         self.execute(Command::Examine);
@@ -99,10 +102,12 @@ impl Driver {
         self.execute(Command::RefreshCoordinates);
     }
 
+    /// From now on, log entries name the tags and instances that a member has changed.
     pub(in crate::node) fn log_changed_keys(&mut self) {
         self.events.log_changed_keys();
     }
 
+    /// From now on, sends to `queue` the changes of instances and maintenance that log entries do not describe.
     pub(in crate::node) fn report_unlogged(&mut self, queue: tokio::sync::mpsc::Sender<Unlogged>) {
         self.events.report_unlogged(queue);
     }
@@ -112,18 +117,20 @@ impl Driver {
     pub(in crate::node) fn await_checkpoint(
         &mut self,
         index: u64,
-        length: std::time::Duration,
+        max_wait: std::time::Duration,
         reply: Sender<()>,
     ) {
         let mark = index.min(self.publisher.slot().load().index);
         self.waiters.await_checkpoint(mark, reply);
-        self.execute(Command::AwaitCheckpoint { mark, length });
+        self.execute(Command::AwaitCheckpoint { mark, length: max_wait });
     }
 
+    /// From now on, refreshes drifting values such as phi only while somebody reads them.
     pub(in crate::node) fn sample_on_demand(&mut self) {
         self.publisher.sample_on_demand();
     }
 
+    /// Declares that the process exits right after the node's departure, so the last snapshot still answers lookups.
     pub(in crate::node) fn last_until_exit(&mut self) {
         self.publisher.last_until_exit();
     }
@@ -170,7 +177,8 @@ impl Driver {
         self.call(|core, effects| core.change_keyring(now, change, effects))
     }
 
-    /// Replaces the keys of the key file, unless a replicated keyring has superseded them.
+    /// Adopts `ring`, which was reloaded from the key file. Does nothing once the keys have been changed through the
+    /// cluster, because that replicated keyring supersedes the file.
     pub(in crate::node) fn replace_file_keyring(
         &mut self,
         ring: &std::sync::Arc<crate::member::Keyring>,
@@ -184,6 +192,7 @@ impl Driver {
         }
     }
 
+    /// Sets whether gossip is sent encrypted, and whether plaintext is accepted.
     pub(in crate::node) fn set_sealing(&mut self, mode: SealingMode) {
         self.transport.set_mode(mode);
     }
@@ -200,7 +209,8 @@ impl Driver {
         if self.is_metadata_final || loses_tags {
             return Err(Stopped.into());
         }
-        metadata::check(self.core(), None, expected)?;
+        let instance_id = None;
+        metadata::check(self.core(), instance_id, expected)?;
 
         let now = self.clock.now();
         let outcome = self.call(|core, effects| core.change_metadata(now, change, effects))?;
@@ -220,6 +230,7 @@ impl Driver {
             return Err(Stopped.into());
         }
 
+        // `Expected::Present` and `Expected::Absent` refer to the instance of the first change.
         let id = changes.first().and_then(ServiceChange::id);
         metadata::check(self.core(), id, expected)?;
 

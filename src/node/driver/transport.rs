@@ -1,4 +1,5 @@
-//! Translates between the network and the core, which sees only admitted plaintext.
+//! Translates between the network and the protocol core. The core sees only plaintext, and only the datagrams that
+//! have passed the rate limit.
 //!
 //! The core's TCP traffic has three forms. An *exchange* is a request of this node with its reply, and a *stream* is an
 //! inbound connection. A *watch* is an idle connection whose end reveals that the peer's process has exited. *Channels*
@@ -44,7 +45,7 @@ pub(in crate::node) struct Transport {
     encryption: Encryption,
     /// The addresses that several members advertise, so that each is reported once.
     conflicts: AddressConflicts,
-    /// The actions that await the next flush.
+    /// The core's orders to open, accept or close watches, which await the next `flush`.
     watch_actions: Vec<WatchAction>,
 }
 
@@ -126,10 +127,12 @@ impl Transport {
         self.streams.queued_input()
     }
 
-    /// Discards everything that has arrived but was not read.
+    /// Discards everything that has arrived but was not read. After a long suspend, that input could bring back
+    /// members that the cluster has forgotten.
     pub(super) fn discard_queued(&mut self) {
         self.udp.discard_queued(&mut self.buffer);
         while let Some(input) = self.streams.queued_input() {
+            // The core will never answer or close these streams, so their state is released here.
             if let StreamInput::Closed { stream } | StreamInput::Request { stream, .. } = input {
                 self.forget_stream(stream);
             }
@@ -222,7 +225,7 @@ impl Transport {
     /// Decrypts a request frame. Returns `None` if it is not for the core.
     fn open_request<'a>(&mut self, stream: StreamId, frame: &'a mut [u8]) -> Option<&'a [u8]> {
         let Some(frame) = self.encryption.decrypt_request(stream, frame) else {
-            // This reply shows the peer that the keys differ.
+            // The mark is a bare header, from which the peer learns that the keys differ.
             self.streams.reply(stream, vec![self.encryption.mark()]);
             return None;
         };
@@ -236,8 +239,8 @@ impl Transport {
         Some(frame)
     }
 
-    /// Decrypts a reply frame. If that fails, it becomes a refusal and the peer is notified over
-    /// UDP.
+    /// Decrypts a reply frame. If that fails, the core gets a refusal for a wrong key instead. The peer is then told
+    /// of the mismatch over UDP, because a TCP connection does not reveal this node's gossip address.
     fn open_reply<'a>(
         &mut self,
         from: SocketAddr,
@@ -265,7 +268,8 @@ impl Transport {
         self.watch_actions.push(action);
     }
 
-    /// Executes the deferred actions and sends `transmits`.
+    /// Executes the deferred actions and then sends `transmits`. The core requires this order, because a transmit may
+    /// end a watch that an action accepts.
     pub(super) fn flush(&mut self, transmits: impl Iterator<Item = Transmit>, now: Instant) {
         for action in std::mem::take(&mut self.watch_actions) {
             self.apply(action);
@@ -334,6 +338,7 @@ impl Transport {
         }
     }
 
+    /// Encrypts the `frames`, or adds checksums to them if they go out as plaintext.
     fn seal_request(&mut self, to: SocketAddr, frames: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
         let mut frames = self.encryption.encrypt_request(to, frames);
         for frame in &mut frames {
@@ -358,8 +363,9 @@ impl Transport {
 
 /// Adds a checksum to an unencrypted frame, unless a node of another cluster should recognize it.
 ///
-/// The checksum hides the cluster tag, so that node would take the frame for a corrupt one. A join
-/// request and its refusal must show it that the join address is wrong.
+/// The checksum is mixed into the header's cluster tag, so a node of another cluster would take the frame for a corrupt
+/// one. A join request, and a refusal because of the cluster, therefore go without it. Both sides can then tell that
+/// the join address leads to the wrong cluster.
 fn add_checksum(cluster: ClusterTag, frame: &mut [u8]) {
     let may_cross_clusters = match wire::peek_kind(cluster, frame) {
         Some(MessageKind::Join) => true,

@@ -16,9 +16,9 @@ pub struct Backlog(Arc<Mutex<Waiting>>);
 
 #[derive(Debug, Default)]
 struct Waiting {
-    /// Events offered to the store that have not reached the core.
+    /// Events that the store is still writing, which it does before the core may broadcast them. Each holds a `Place`.
     offered: EventBacklog,
-    /// Events queued in the core.
+    /// Events queued in the protocol core. Its flag `lagging` is set while too many are unacknowledged.
     core: EventBacklog,
     is_closed: bool,
     /// See [`Backlog::not_handed_over`].

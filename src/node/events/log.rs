@@ -26,8 +26,9 @@ pub const EVENTS_MAX: usize = 16_384;
 pub const EVENT_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// How long an entry is kept.
 pub const EVENT_AGE_MAX: Duration = Duration::from_hours(7 * 24);
-/// Log ids reserved for each generation. Generations follow the clock in seconds, so a node that
-/// logs fewer than a million entries per second never reuses an id after a crash.
+/// Log ids reserved for each generation, the number that identifies one run of a node. After a crash the last id is
+/// unknown, so the next run starts in the range of its own generation. Generations follow the clock in seconds, so a
+/// node that logs fewer than a million entries per second never reuses an id.
 pub const IDS_PER_GENERATION: u64 = 1 << 20;
 
 /// An entry of the event log.
@@ -131,7 +132,8 @@ impl Logged {
         }
     }
 
-    /// The entry's member event, unless only metadata has changed.
+    /// The entry's member event, unless only metadata has changed. A `member-updated` event counts if the status
+    /// differs before and after it.
     pub(crate) fn status_change(&self) -> Option<&MemberEvent> {
         let event = match self {
             Logged::Member(event) => event,
@@ -190,10 +192,12 @@ impl Page {
         head: u64,
     ) -> Self {
         let mut following = following.peekable();
+        // The cursor from which the page would follow without a gap.
         let start = following
             .peek()
             .map_or(head, |first| first.id.saturating_sub(1));
         let entries: Vec<_> = following.take(limit).collect();
+        // Cursor 0 asks for the oldest entry, whichever that is, so it never misses any.
         let reset = if after > head {
             Some(Reset::Ahead)
         } else if after > 0 && start > after {
@@ -251,7 +255,7 @@ struct Ring {
     /// Ids are missing where entries were trimmed or lost in a crash.
     entries: Entries,
     head: u64,
-    /// Entries appended during a reservation.
+    /// The entries appended during the current reservation. It is `Some` exactly while there is one.
     deferred: Option<Deferred>,
 }
 
@@ -286,6 +290,7 @@ impl EventLog {
     ) -> Self {
         let first = generation.0.saturating_mul(IDS_PER_GENERATION) + 1;
         let after_held = held.last().map_or(0, |entry| entry.id + 1);
+        // The next id lies beyond the held entries whatever `next` says, and is never 0. The head is the id before it.
         let head = next.unwrap_or(first).max(after_held).max(1) - 1;
         let mut ring = Ring {
             entries: Entries::default(),
@@ -362,8 +367,8 @@ impl EventLog {
         });
     }
 
-    /// Gives local events their new identities after the machine was reverted to a snapshot. The node has then reused
-    /// sequence numbers, and two events would otherwise share a uid.
+    /// Gives this node's events a new generation and sequence number after its virtual machine was reverted to a
+    /// snapshot. The node has then reused sequence numbers, so other members would take two events for one.
     pub(in crate::node) fn renumber(&self, renumbering: &Renumbering) {
         self.ring().entries.renumber(renumbering);
     }
@@ -398,6 +403,7 @@ impl EventLog {
     /// Like [`read`](Self::read), but the page does not end where entries are missing.
     pub(crate) fn read_across_gaps(&self, after: u64, limit: usize) -> Page {
         let ring = self.ring();
+        // A cursor beyond the head belongs to another log, so that reader starts over.
         let from = if after > ring.head { 0 } else { after };
         Page::new(ring.entries.after(from).cloned(), after, limit, ring.head)
     }

@@ -1,7 +1,7 @@
 //! High-water marks that keep a store from logging an event twice.
 //!
-//! Each member numbers the events that it publishes, with one sequence per generation and delivery guarantee. A *mark*
-//! is the highest number seen in one such sequence.
+//! Each member numbers the events that it publishes, with one sequence per generation (one run of that member) and
+//! delivery guarantee. A *mark* is the highest number seen in one such sequence.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -25,7 +25,9 @@ pub struct Marks {
 
 #[derive(Clone, Copy, Debug)]
 struct Mark {
+    /// The highest sequence number seen.
     upto: u64,
+    /// The logical clock at the last advance.
     updated: u64,
 }
 
@@ -48,8 +50,8 @@ impl Marks {
             Some(mark) => event.sequence <= mark.upto,
             None if event.delivery == Delivery::AtLeastOnce => false,
             None => {
-                // If the limit is filled by newer generations, this one's mark may have been evicted. A repeat would
-                // break the guarantee of at most once, whereas a loss does not.
+                // If newer generations fill the limit, this one's mark may have been evicted. The event then counts as
+                // seen, because a repeat would break the guarantee of at most once, whereas a loss does not.
                 let newer = self.marks.range(generations_from(event, event.generation));
                 newer.count() >= MARK_GENERATIONS_MAX
             }
@@ -77,6 +79,7 @@ impl Marks {
     pub(crate) fn rewind(&mut self, event: &EventRef) {
         if self.know(event) {
             self.marks.remove(&key(event));
+            // Sequences begin at 1, so a rewind to the first event leaves no mark.
             if let Some(sequence @ 1..) = event.sequence.checked_sub(1) {
                 self.advance(&EventRef { sequence, ..*event });
             }
@@ -87,6 +90,7 @@ impl Marks {
     fn excess(&self, event: &EventRef) -> Option<Key> {
         if event.delivery == Delivery::AtMostOnce {
             let mut generations = self.marks.range(generations_from(event, Generation(0)));
+            // Skip the newest generations, which may stay. At most one more exists.
             if let Some((&oldest, _)) = generations.nth_back(MARK_GENERATIONS_MAX) {
                 return Some(oldest);
             }
@@ -122,6 +126,7 @@ fn key(event: &EventRef) -> Key {
     (event.origin, event.delivery, event.generation)
 }
 
+/// The keys with the origin and delivery guarantee of `event`, from the generation `first` on.
 fn generations_from(event: &EventRef, first: Generation) -> RangeInclusive<Key> {
     (event.origin, event.delivery, first)..=(event.origin, event.delivery, Generation(u64::MAX))
 }

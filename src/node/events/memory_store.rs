@@ -1,4 +1,7 @@
-//! A store without persistence.
+//! A store without persistence. It numbers the node's own events, drops duplicates, and appends the rest to the log.
+//!
+//! A client may give an event an idempotency *key*. If different events have the same key, the one that was published
+//! first *wins* on every member, whatever the order of arrival.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -20,17 +23,19 @@ pub struct MemoryStore(Mutex<Option<Memory>>);
 /// The store's state, which exists once a node has called `follow`.
 #[derive(Debug)]
 struct Memory {
+    /// The node's log and name, and the channel for confirmations.
     kept: Kept,
     generation: Generation,
     /// The last sequence number assigned in this generation.
     sequences: SortedMap<Delivery, u64>,
+    /// The highest sequence number received from each origin. Anything up to it is a duplicate.
     marks: Marks,
     /// The events that have an idempotency key, by that key.
     keyed: BTreeMap<EventKey, Winner>,
-    /// The received events that have lost their key to another event, until the node takes them.
+    /// The received events that have lost their key to another event. The node takes them, and tells their origins.
     rejected: Vec<EventRef>,
-    /// Keys in eviction order, at most as many as the log has entries.
-    ages: VecDeque<EventKey>,
+    /// The keys of `keyed`, oldest first. There are at most as many as the log has entries.
+    eviction_order: VecDeque<EventKey>,
 }
 
 /// The winning event for an idempotency key.
@@ -39,7 +44,8 @@ struct Winner {
     event: Arc<UserEvent>,
     log_id: u64,
     logged_at: SystemTime,
-    /// The precedence of the event or of an earlier duplicate.
+    /// The earliest publication of this content under the key, which may be that of a duplicate. A different event
+    /// wins only if it is earlier still.
     earliest: Precedence,
 }
 
@@ -58,7 +64,7 @@ impl Store for MemoryStore {
             marks: Marks::default(),
             keyed: BTreeMap::new(),
             rejected: Vec::new(),
-            ages: VecDeque::new(),
+            eviction_order: VecDeque::new(),
         });
     }
 
@@ -82,9 +88,11 @@ impl Store for MemoryStore {
             for arrival in arrivals {
                 match arrival {
                     Arrival::Event(event) => {
+                        // Even a duplicate is confirmed, so that the node acknowledges it.
                         received.push(event.event_ref());
-                        memory.take(event);
+                        memory.receive(event);
                     }
+                    // These events are no longer expected, but unlike a gap they are not logged.
                     Arrival::Missed(upto) => memory.marks.advance(&upto),
                     Arrival::Gap(gap) => {
                         memory.marks.advance(&gap.last_event());
@@ -126,7 +134,7 @@ impl Memory {
         let unix_ms = u64::try_from(unix_ms).unwrap_or(u64::MAX);
         let event = draft.into_event(local, generation, *sequence + 1, unix_ms);
 
-        // A repeated publication gets the answer of the first.
+        // A repeated publication gets the answer of the first, and uses up no sequence number.
         if let Some(held) = event.key.and_then(|key| self.keyed.get(&key)) {
             return if held.event.says_the_same(&event) {
                 Ok(Accepted::new(held.log_id, &held.event))
@@ -145,12 +153,13 @@ impl Memory {
     }
 
     /// Logs a received event unless it is a duplicate.
-    fn take(&mut self, event: Arc<UserEvent>) {
+    fn receive(&mut self, event: Arc<UserEvent>) {
         if self.marks.know(&event.event_ref()) {
             return;
         }
         self.marks.advance(&event.event_ref());
 
+        // A key may be used again after about a day, and its earlier winner then no longer counts.
         let now = self.kept.events.time().wall();
         let winner = event
             .key
@@ -208,9 +217,9 @@ impl Memory {
             return;
         }
 
-        self.ages.push_back(key);
-        if self.ages.len() > EVENTS_MAX
-            && let Some(oldest) = self.ages.pop_front()
+        self.eviction_order.push_back(key);
+        if self.eviction_order.len() > EVENTS_MAX
+            && let Some(oldest) = self.eviction_order.pop_front()
         {
             self.keyed.remove(&oldest);
         }

@@ -1,8 +1,9 @@
 //! The interface between a node and its persistent storage.
 //!
-//! A *mark* is the highest sequence number seen from one origin of events; the store drops anything up to it as a
-//! duplicate. An event's *key* is its client's idempotency key, and its *uid* is that key, or else its origin and
-//! number.
+//! A *generation* is a number that identifies one run of a node. An event's *origin* is the member that published it,
+//! and numbers its events anew in each generation. A *mark* is the highest sequence number seen from one origin; the
+//! store drops anything up to it as a duplicate. An event's *key* is its client's idempotency key, and its *uid* is
+//! that key, or else its origin and number.
 
 use std::io;
 use std::sync::Arc;
@@ -26,7 +27,7 @@ use crate::protocol::{EventMark, LastRun, Renumbering, StoredAges};
 /// Methods are called from the protocol task. Only those whose names begin with `persist` may
 /// block. The default methods are those of a store that keeps nothing.
 pub trait Store: Send + Sync {
-    /// Whether the node's generation is this store's, which is durable and larger than every earlier one.
+    /// Whether this store has chosen the node's generation, which is then durable and larger than every earlier one.
     fn assigns_generation(&self) -> bool {
         false
     }
@@ -70,7 +71,7 @@ pub trait Store: Send + Sync {
     /// Records that other members have the local events up to `upto`.
     fn record_handover(&self, _upto: EventRef) {}
 
-    /// Records the node's place in its cluster. Save it together with the members.
+    /// Records the node's cluster, its join list and whether it has left. Save them together with the members.
     fn record_last_run(&self, _run: &LastRun) {}
 
     /// Reads events that a peer needs and the node no longer holds in memory.
@@ -90,9 +91,9 @@ pub trait Store: Send + Sync {
     /// start may have to raise again.
     fn persist_generation(&self, generation: Generation) -> io::Result<()>;
 
-    /// Replaces [`Store::persist_generation`] after the machine was reverted to a snapshot, so that the node has reused
-    /// sequence numbers. In the same write, gives the affected events their new identities, and moves the mark of their
-    /// old generation back before them.
+    /// Replaces [`Store::persist_generation`] after a virtual machine was reverted to a snapshot, so that the node has
+    /// reused sequence numbers. In the same write, gives the affected events their new generation and numbers, and
+    /// moves the mark of their old generation back before them.
     ///
     /// # Errors
     /// As for `persist_generation`.
@@ -241,7 +242,8 @@ pub struct Restored {
     pub events: Vec<LogEntry>,
     /// The next log id, if the last run shut down cleanly.
     pub next_event_id: Option<u64>,
-    /// The generation in whose range the log ids continue after a crash, if it is above the node's.
+    /// The generation in whose range of log ids the log continues after a crash, if that is above the node's own.
+    /// Log ids must never go back, even if the node's generation does.
     pub log_generation: Option<Generation>,
     /// The most recent retained user events, in sequence order.
     pub user_events: Vec<Arc<UserEvent>>,
@@ -278,7 +280,7 @@ impl Restored {
     }
 }
 
-/// The live node state that a store persists.
+/// The live state of a node that a store keeps on disk, and the channel back to that node.
 #[derive(Clone, Debug)]
 pub struct Kept {
     /// The log.

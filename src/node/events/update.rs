@@ -1,6 +1,7 @@
 //! The log entry that names the changed keys of a member.
 //!
-//! A *key* is a tag, an instance, the health of an instance, or the node checks.
+//! A *key* is a tag, the definition of a service instance, the health of an instance, or the *node checks*, the health
+//! checks that apply to all of the member's instances.
 
 use crate::member::{ChangedKey, ServiceIndex};
 use crate::protocol::MemberEvent;
@@ -16,9 +17,9 @@ const KEY_BYTES_MAX: usize = 1024;
 pub struct MemberUpdate {
     /// The `member-updated` event that the keys belong to.
     pub event: MemberEvent,
-    /// The first of the keys.
+    /// The changed keys, as many as fit the limits.
     pub keys: Vec<ChangedKey>,
-    /// The number of further keys.
+    /// The number of changed keys that did not fit.
     pub more_keys: usize,
     /// The changes of the instances whose definitions are among `keys`.
     pub(crate) instances: Vec<InstanceChange>,
@@ -40,7 +41,7 @@ pub(crate) enum Change {
 }
 
 impl InstanceChange {
-    /// The changes of the instances whose definitions are among `keys`.
+    /// The changes of the instances whose definitions are among `keys`, given the member's old and new `services`.
     pub(super) fn all(keys: &[ChangedKey], services: [&ServiceIndex; 2]) -> Vec<Self> {
         let defined = keys
             .iter()
@@ -67,6 +68,7 @@ impl InstanceChange {
 }
 
 impl MemberUpdate {
+    /// Describes the `changed` keys, given the member's old and new `services`.
     pub(in crate::node) fn new(
         event: MemberEvent,
         services: [&ServiceIndex; 2],

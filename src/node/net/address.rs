@@ -266,6 +266,7 @@ fn split_port(text: &str) -> Result<(&str, Option<&str>), &'static str> {
     if text.contains("://") {
         return Err("expected HOST:PORT, not a URL; remove the scheme");
     }
+    // A bare number is a port, and the empty host means any address.
     if text.bytes().all(|byte| byte.is_ascii_digit()) {
         return Ok(("", Some(text)));
     }

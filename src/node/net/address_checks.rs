@@ -23,8 +23,8 @@ use super::memory::VirtualHost;
 
 /// Maximum connections in progress.
 const OPEN_MAX: usize = 64;
-/// The mean time between the first attempts on two members. If all nodes begin together, each address gets
-/// connections at this rate too.
+/// The mean time between the first attempts on two members, which spreads this node's connections. The delays are
+/// random, so they also spread the connections that one address gets from many nodes.
 const SPACING: Duration = Duration::from_millis(5);
 /// The timeout of one connection. It covers one lost SYN, and ends before the member can be declared dead.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -55,12 +55,14 @@ pub(in crate::node) struct AddressChecks {
 struct Shared {
     /// `None` on the system's network.
     host: Option<VirtualHost>,
+    /// The connection slots, `OPEN_MAX` in all.
     open: Semaphore,
     changed: Notify,
 }
 
 /// The repeated attempts on one target. They end when this is dropped.
 pub(in crate::node) struct AddressCheck {
+    /// The number of the target's ports.
     ports: usize,
     failing: watch::Receiver<BTreeSet<u16>>,
     task: AbortHandle,
@@ -97,18 +99,18 @@ impl AddressChecks {
         }
     }
 
-    /// Starts a check. Until its first attempt has ended, all ports count as accepting if `presumed` is true, and
-    /// as failing otherwise. The first attempts are spread over a time that grows with the number of missing
+    /// Starts a check. Until its first attempt has ended, all ports count as accepting if `presume_reachable` is true,
+    /// and as failing otherwise. The first attempts are spread over a time that grows with the number of missing
     /// `members`.
     pub(in crate::node) fn start(
         &mut self,
         target: Target,
-        presumed: bool,
+        presume_reachable: bool,
         members: usize,
     ) -> AddressCheck {
         let delay = SPACING.mul_f64(members as f64 * self.rng.random::<f64>());
         let ports = target.ports.len();
-        let presumed_failing = target.ports.iter().copied().filter(|_| !presumed);
+        let presumed_failing = target.ports.iter().copied().filter(|_| !presume_reachable);
         let (sender, failing) = watch::channel(presumed_failing.collect());
 
         let attempts = Attempts {
@@ -155,6 +157,8 @@ impl Shared {
 }
 
 impl Attempts {
+    /// Repeats rounds until the check is dropped. A round searches for a port that answers, tries all others, and
+    /// then retries only the failing ones for the length of `pause`.
     async fn repeat(mut self) {
         let mut pause = PAUSE_MIN;
         // One search may cover only a few ports. At first, searches therefore follow each other without a pause
@@ -162,6 +166,7 @@ impl Attempts {
         let mut untried = self.target.ports.len().min(PORTS_MAX);
         loop {
             if !self.find_answering_port().await {
+                // The host seems to be off, so even the ports that the search has not tried count as failing.
                 for &port in &self.target.ports {
                     self.record(port, Outcome::Unanswered);
                 }
@@ -173,6 +178,7 @@ impl Attempts {
                 continue;
             }
 
+            // The search has moved the answering port to the front, and recorded its outcome.
             let others = self.target.ports.iter().copied().skip(1);
             self.try_ports(others.collect()).await;
 
@@ -185,8 +191,8 @@ impl Attempts {
         }
     }
 
-    /// Tries the ports in order until one answers, which then comes first. Otherwise the next search goes on
-    /// with the remaining ports.
+    /// Tries the first `search_width` ports, and returns whether one accepts or refuses. That port moves to the front.
+    /// If none answers, the tried ones move to the back, so that the next search goes on with the others.
     async fn find_answering_port(&mut self) -> bool {
         let tried = self.search_width.min(self.target.ports.len());
         let mut connections = JoinSet::new();

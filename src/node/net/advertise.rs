@@ -2,11 +2,11 @@
 //!
 //! An address that the operator gave never changes. If the operator gave an interface or a network, the node
 //! *follows* it: it takes whichever address the host has there. Otherwise the address is detected: the source of
-//! the route to the join targets, else of the default route, else the best interface address.
+//! the route to the join addresses, else of the default route, else the best interface address.
 //!
 //! A detected address changes with the routes until a peer has used it, which *confirms* it. After that it changes
-//! only when the host loses it, or when peers reach the node exclusively at other addresses. The node returns to
-//! such a former address once it works again and the routes use it.
+//! only when the host loses it, or when peers reach the node exclusively at other addresses. The node remembers the
+//! address that it has left as a *former* one, and returns to it once it works again and the routes use it.
 //!
 //! Tunnels, such as WireGuard, have rules of their own, because the cluster's traffic must not bypass them. Once a
 //! peer has used a tunnel's address, the node follows that interface. If the tunnel vanishes, the node moves only
@@ -79,11 +79,13 @@ impl fmt::Display for Reason {
 #[derive(Debug)]
 pub(in crate::node) struct Advertised {
     address: SocketAddr,
+    /// Where the gossip sockets are bound, which decides the usable IP families.
     listening: Listening,
     policy: Policy,
     /// Whether the host had the address at the last check.
     is_local: bool,
-    /// The interface of a detected address, if that is a tunnel.
+    /// The interface of a detected address, if that is a tunnel. It moves into `Policy::Tunnel` once a peer has used
+    /// the address.
     tunnel: Option<AddressSpec>,
     reason: Reason,
     /// Peers whose routes decide a detected address.
@@ -99,13 +101,14 @@ pub(in crate::node) struct Advertised {
 #[derive(Debug)]
 struct Former {
     ip: IpAddr,
-    /// Whether peers had stopped reaching the address, and none has reached it since.
+    /// Whether peers had stopped reaching the address, and none has reached it since. The routes alone cannot show that
+    /// it works again, so the node does not return to it meanwhile.
     is_unreached: bool,
 }
 
 #[derive(PartialEq, Debug)]
 enum Policy {
-    /// Never changes.
+    /// Never changes, and belongs to this host, so its loss deserves a warning.
     Fixed,
     /// Never changes, and belongs to a NAT gateway, a load balancer or an in-memory host.
     Forwarded,
@@ -128,6 +131,8 @@ impl Policy {
 }
 
 impl Advertised {
+    /// Chooses the first address from `spec`, the setting `advertise`. If that names no host, the node advertises the
+    /// address that it is bound to, or detects one if that is a wildcard.
     fn select(
         spec: Option<AddressSpec>,
         listening: Listening,
@@ -203,7 +208,7 @@ impl Advertised {
         self.address
     }
 
-    /// Adds resolved join addresses to the peers whose routes count.
+    /// Adds resolved join addresses to the peers whose routes count. Only the newest `CANDIDATES_MAX` are kept.
     pub(in crate::node) fn add_targets(&mut self, targets: &[SocketAddr]) {
         for known in [&mut self.targets, &mut self.join_addresses] {
             for target in targets.iter().take(CANDIDATES_MAX) {
@@ -266,7 +271,8 @@ impl Advertised {
             return None;
         }
         self.check_still_local();
-        // Until a peer has used it, the tunnel may be a VPN that only holds the default route.
+        // A tunnel is followed only once a peer has used it. Until then it may be an unrelated VPN that merely holds
+        // the default route.
         if self.traffic.is_in_use()
             && let Some(tunnel) = self.tunnel.take()
         {
@@ -295,7 +301,7 @@ impl Advertised {
         tunnel: &AddressSpec,
         members: impl Iterator<Item = SocketAddr>,
     ) -> Option<(IpAddr, Reason)> {
-        // The node is still on the tunnel.
+        // The host has the address, and the node has not moved to a shared network, so it is still on the tunnel.
         if self.is_local && self.reason != Reason::SharedNetwork {
             return None;
         }
@@ -305,14 +311,15 @@ impl Advertised {
             peers.clone_from(&self.join_addresses);
         }
 
-        let inside = self.renumbered(tunnel);
+        let tunnel_address = self.renumbered(tunnel);
         if self.is_local {
-            // The node has left the tunnel for a network that may only share the peers' prefix, so it returns as soon
-            // as the routes use the tunnel again.
+            // The node has left the tunnel for a shared network. That network may have the peers' prefix only by
+            // chance, so the node returns as soon as the routes use the tunnel again.
             let (source, _) = by_route(self.listening, &peers)?;
-            return inside.filter(|&(ip, _)| ip == source);
+            return tunnel_address.filter(|&(ip, _)| ip == source);
         }
-        inside.or_else(|| Some((interfaces::shared_with_most(&peers)?, Reason::SharedNetwork)))
+        // The host has lost the address. The node takes the tunnel's present one, or else a shared network.
+        tunnel_address.or_else(|| Some((interfaces::shared_with_most(&peers)?, Reason::SharedNetwork)))
     }
 
     /// Some of the `members` that are on other hosts.
@@ -345,6 +352,7 @@ impl Advertised {
         {
             self.former.push(Former {
                 ip: previous.ip(),
+                // If the host still has the address, the node is leaving it because peers do not reach it.
                 is_unreached: self.is_local,
             });
         }
@@ -352,13 +360,15 @@ impl Advertised {
         self.is_local = true;
         // A new address on the same interface does not change whether that interface is a tunnel.
         if reason != Reason::Renumbered {
-            // A tunnel that only stands in for a lost address is not followed, so that the node can return.
+            // If the node may return to a former address, a tunnel only stands in for that. It is then not followed,
+            // because a node that follows a tunnel ignores former addresses.
             let is_fallback = self.former.iter().any(|former| !former.is_unreached);
             self.tunnel = self.policy.tunnel_of(address).filter(|_| !is_fallback);
         }
         self.reason = reason;
         self.traffic = match reason {
             Reason::ReachedThere => InboundTraffic::confirmed(),
+            // A former address counts as confirmed, but is given up quickly if peers do not use it again.
             Reason::Restored => InboundTraffic {
                 is_on_trial: true,
                 ..InboundTraffic::confirmed()
@@ -382,16 +392,19 @@ impl Advertised {
         }
     }
 
+    /// The address that `Policy::Detect` would choose now, which may be the present one. `None` also keeps that.
     fn detect_again(
         &mut self,
         members: impl Iterator<Item = SocketAddr>,
         probe_period: Duration,
         now: Instant,
     ) -> Option<(IpAddr, Reason)> {
+        // The traffic of peers is better evidence than any route, so it comes first.
         let alternative = self.traffic.alternative(probe_period, now);
         if let Some(ip) = alternative.filter(|ip| is_of_this_host(*ip) == Some(true)) {
             return Some((ip, Reason::ReachedThere));
         }
+        // A lost tunnel address gets the rules for tunnels even if no peer has used it yet.
         if !self.is_local
             && let Some(tunnel) = &self.tunnel
         {
@@ -412,6 +425,7 @@ impl Advertised {
             return None;
         }
 
+        // A node without remote members chooses as it did at its start.
         if remote.is_empty() {
             return detect(self.listening, &self.targets).ok();
         }
@@ -446,7 +460,7 @@ struct InboundTraffic {
     /// Whether another host has ever used the advertised address.
     is_confirmed: bool,
     /// Whether the node has returned to a former address, and no host has used it since.
-    /// The peers may not have their addresses back yet.
+    /// The peers may not have their own addresses back yet, so only `UNCONFIRMED_PERIODS` of silence are tolerated.
     is_on_trial: bool,
     /// The arrivals at each other address since the advertised one was last used.
     elsewhere: BTreeMap<IpAddr, Arrivals>,
@@ -481,9 +495,11 @@ impl InboundTraffic {
         }
     }
 
-    /// An address that is in use while the advertised one receives nothing. Every member is probed
-    /// about once per period, so that silence means that probes do not arrive. The decision does
-    /// not wait for another datagram, because the peers' pause tolerance is already running.
+    /// An address that is in use while the advertised one receives nothing. Every member is probed about once per
+    /// period, so a longer silence means that the probes do not arrive.
+    ///
+    /// The time counts from the first arrival until now, and not until the latest one. Waiting for another datagram
+    /// would bring the peers closer to declaring this node dead.
     fn alternative(&self, probe_period: Duration, now: Instant) -> Option<IpAddr> {
         let periods = if self.is_in_use() {
             CONFIRMED_PERIODS
@@ -499,11 +515,13 @@ impl InboundTraffic {
     }
 }
 
+/// Resolves the address that the operator gave, and chooses its policy.
 fn configured(
     spec: AddressSpec,
     listening: Listening,
 ) -> Result<(SocketAddr, Policy), AddressError> {
     let address = spec.resolve(listening.address.port(), |ip| listening.supports(ip))?;
+    // Only sockets that are bound to a wildcard also receive at an interface's later addresses.
     let policy = if spec.selects_interface() && listening.address.ip().is_unspecified() {
         Policy::Interface(spec)
     } else if is_of_this_host(address.ip()) == Some(true) {
@@ -515,6 +533,7 @@ fn configured(
 }
 
 fn detect(listening: Listening, targets: &[SocketAddr]) -> Result<(IpAddr, Reason), StartError> {
+    // The targets match only a default route. Nothing is sent to them, so the port is arbitrary.
     let by_default_route = || {
         let (ip, _) = by_route(
             listening,

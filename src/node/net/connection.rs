@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 
 use crate::system::sockets;
 
-/// A connection of the system or of an in-memory network.
+/// A connection of the system or of an in-memory network. The default methods are those of the latter.
 pub(in crate::node) trait Connection:
     AsyncRead + AsyncWrite + Unpin + Send
 {
@@ -53,6 +53,7 @@ impl Connection for TcpStream {
     }
 
     fn reset(self: Box<Self>) -> io::Result<()> {
+        // With a linger time of zero, dropping the socket sends a reset instead of an orderly close.
         SockRef::from(&*self).set_linger(Some(Duration::ZERO))
     }
 

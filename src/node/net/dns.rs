@@ -58,7 +58,8 @@ impl Client {
     ) -> Result<Reply<T>, Failure> {
         let udp = timeout(self.timeout, self.over_udp(server, query, &accept));
         let (header, response) = udp.await.unwrap_or(Err(Failure::Timeout))?;
-        if !header.tc() {
+        let is_truncated = header.tc();
+        if !is_truncated {
             return Ok(Reply::Whole(response));
         }
 
@@ -81,6 +82,7 @@ impl Client {
         let mut resends = interval(RESEND_INTERVAL);
         let mut buffer = vec![0; self.datagram_bytes];
         socket.send(query).await?;
+        // An interval's first tick is immediate, which would send the query twice.
         resends.reset();
         loop {
             tokio::select! {

@@ -40,6 +40,7 @@ struct Port {
 #[derive(Debug)]
 pub(in crate::node) struct Switch {
     pub(in crate::node) time: TimeSource,
+    /// The conditions of the network, which decide the delay or loss of each packet.
     fabric: Arc<Mutex<Fabric>>,
     ports: Mutex<BTreeMap<SocketAddr, Port>>,
 }
@@ -70,10 +71,11 @@ pub(crate) struct VirtualHost {
 }
 
 impl VirtualHost {
-    /// Binds `port` for UDP and TCP. A host that has crashed is up again.
+    /// Binds `port` for UDP and TCP. If the host has crashed, this brings it up again.
     pub(super) fn bind(&self, port: u16) -> io::Result<(Socket, Listener)> {
         let address = SocketAddr::new(self.ip, port);
         let mut ports = self.switch.ports();
+        // Entries are never removed. One whose queue is closed belongs to dropped sockets, so its port is free.
         if ports
             .get(&address)
             .is_some_and(|port| !port.datagrams.is_closed())
@@ -114,6 +116,7 @@ impl VirtualHost {
         pipe::transmit(fabric, (self.ip, to.ip())).await?;
         pipe::transmit(fabric, (to.ip(), self.ip)).await?;
         let ports = self.switch.ports();
+        // The connection is refused if nothing listens, or the queue of unaccepted connections is full.
         let slot = ports
             .get(&to)
             .and_then(|port| port.connections.try_reserve().ok());
@@ -144,10 +147,12 @@ impl Socket {
     pub(super) fn try_receive(&mut self, mut buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
         let next = self.first.take().or_else(|| self.queue.try_recv().ok());
         let (payload, from) = next.ok_or(io::ErrorKind::WouldBlock)?;
+        // As with UDP, a datagram that exceeds the buffer is cut short.
         Ok((io::Write::write(&mut buffer, &payload)?, from))
     }
 
     pub(super) fn send(&self, payload: &[u8], to: SocketAddr) {
+        // The fabric draws a random delay, or none if the datagram is lost.
         let Some(delay) = self.switch.fabric().draw((self.address.ip(), to.ip())) else {
             return;
         };

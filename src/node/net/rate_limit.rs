@@ -20,7 +20,8 @@ const BURST: Duration = Duration::from_secs(2);
 const HOSTS_MAX: usize = 4096;
 /// Minimum interval between the linear scans that expire idle hosts.
 const EXPIRY_PERIOD: Duration = Duration::from_secs(1);
-/// Minimum interval between refreshes of the members, per member: a second for 10,000.
+/// Minimum interval between refreshes of the members, per member: a second for 10,000. A refresh reads all members,
+/// so this keeps its share of the time constant.
 const REFRESH_PAUSE: Duration = Duration::from_micros(100);
 
 /// Per-host rate limiter that exempts members.
@@ -70,8 +71,8 @@ impl RateLimiter {
         A: IntoIterator<Item = SocketAddr>,
     {
         let pause = REFRESH_PAUSE.mul_f64(self.members.len() as f64);
-        let fresh = |(of, at)| of == revision || now.since(at) < pause;
-        if self.last_refresh.is_some_and(fresh) {
+        let is_fresh = |(last_revision, at)| last_revision == revision || now.since(at) < pause;
+        if self.last_refresh.is_some_and(is_fresh) {
             return;
         }
         self.members.clear();
@@ -91,6 +92,7 @@ impl RateLimiter {
         self.hosts.entry(host).or_default()
     }
 
+    /// Forgets the hosts whose buckets have drained. That loses nothing, because a new bucket is empty too.
     fn forget_silent(&mut self, now: Instant) {
         if now.since(self.forgotten_at) >= EXPIRY_PERIOD {
             self.forgotten_at = now;

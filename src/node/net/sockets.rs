@@ -102,6 +102,7 @@ impl Sockets {
 
 fn bind_free_pair(listening: Listening) -> io::Result<Sockets> {
     if listening.address.port() == 0 {
+        // The last try is the one below, whose error is returned.
         for _ in 1..PORT_TRIES {
             match bind_pair(listening) {
                 Err(error) if error.kind() == io::ErrorKind::AddrInUse => {}
@@ -134,6 +135,7 @@ fn bind_udp(listening: Listening) -> io::Result<UdpSocket> {
 
 fn bind_tcp(listening: Listening) -> io::Result<TcpListener> {
     let socket = new_socket(listening, Type::STREAM)?;
+    // A restarted agent must get its port while the connections of the last run are still in `TIME_WAIT`.
     allow_rebinding(&socket)?;
     socket.bind(&listening.address.into())?;
     socket.listen(BACKLOG)?;

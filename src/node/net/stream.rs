@@ -1,4 +1,6 @@
 //! Length-prefixed framing on TCP, and the inputs that connection tasks send to the driver.
+//!
+//! A *stream* is an inbound connection, and an *exchange* is an outbound one.
 
 pub(crate) mod accept_errors;
 pub(crate) mod channels;
@@ -73,7 +75,7 @@ pub(in crate::node) struct Reply {
     /// If set, the connection stays open as a watch, which reveals this node's exit, until this further reply
     /// arrives.
     pub(in crate::node) next: Option<oneshot::Receiver<Reply>>,
-    /// If set, the connection is passed on as a channel, and gets no frames.
+    /// If set, the connection gets no frames. It becomes a *channel*, which bypasses the protocol core, as for locks.
     pub(in crate::node) handover: Option<Handover>,
 }
 

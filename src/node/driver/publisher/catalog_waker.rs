@@ -1,7 +1,8 @@
 //! Decides which snapshots wake the *catalog*, the agent's view of all services, on which blocking queries wait. Not
 //! waking it saves work and is safe for other readers, because each read first brings the catalog up to date.
 //!
-//! The wake-up is put off only if a change is known to touch nothing but instances of services that no query awaits.
+//! The wake-up is put off only if a change is known to touch nothing but instances of services that no query awaits,
+//! and then for at most `LAG_MAX` snapshots. A snapshot has one *row* per member.
 
 use std::sync::Arc;
 
@@ -17,10 +18,14 @@ use crate::node::snapshot::{MemberView, Snapshot};
 const LAG_MAX: usize = 16;
 
 pub(super) struct CatalogWaker {
+    /// Wakes the catalog with the index of the latest snapshot.
     changes: watch::Sender<u64>,
+    /// The services that blocking queries await.
     pub(super) interests: Interests,
+    /// The parsed services of each member.
     services: ServiceCache,
-    /// The positions and previous services of the edited rows. `None` if more may have changed.
+    /// The rows in which only tags or services have changed, each with its position and previous services. `None` if
+    /// anything else may have changed, so that the catalog must be woken.
     edited: Option<Vec<(usize, Arc<ServiceIndex>)>>,
     /// The snapshots since the oldest unreported change, including its own.
     lag: usize,
@@ -38,15 +43,17 @@ impl CatalogWaker {
         }
     }
 
-    /// Notes the services that the `replaced` rows had. Call it before the cache indexes their new ones.
+    /// Notes the services that the rows at the `replaced` positions had. `None` means that any row may have changed.
+    /// Call it before the cache indexes their new services.
     pub(super) fn compare(&mut self, old: &Snapshot, new: &Snapshot, replaced: Option<&[usize]>) {
         let edit = |&at: &usize| {
             let (old, new) = (&old.members[at], &new.members[at]);
             let services = self.services_of(old)?;
-            (host(old) == host(new)).then_some((at, services))
+            (member_wide_state(old) == member_wide_state(new)).then_some((at, services))
         };
 
-        let authority = |snapshot: &Snapshot| {
+        // These tell whether this node's member list is complete, which concerns every query.
+        let node_state = |snapshot: &Snapshot| {
             (
                 snapshot.view(),
                 snapshot.node.readiness,
@@ -54,14 +61,15 @@ impl CatalogWaker {
             )
         };
         self.edited = match replaced {
-            Some(rows) if authority(old) == authority(new) => rows.iter().map(edit).collect(),
+            Some(rows) if node_state(old) == node_state(new) => rows.iter().map(edit).collect(),
             _ => None,
         };
     }
 
-    /// Wakes the catalog if necessary. Call it once `snapshot` is published and its services are indexed. A snapshot
-    /// whose table has not changed only adds to the lag. It can differ in no more than an expired maintenance window,
-    /// and the table reports that as a change of its own soon after.
+    /// Wakes the catalog if necessary. Call it once `snapshot` is published and its services are indexed.
+    ///
+    /// If the table has not changed, the snapshot only adds to the lag. It may show that a maintenance window has
+    /// expired, but the table reports that as a change of its own soon after.
     pub(super) fn announce(&mut self, snapshot: &Snapshot, has_changed: bool) {
         let is_awaited = self.edited.take().is_none_or(|rows| {
             !self.interests.is_empty()
@@ -78,8 +86,8 @@ impl CatalogWaker {
         }
     }
 
-    /// Whether the change of `member` since `old` may concern a waiting query. Tags and node checks concern all
-    /// services.
+    /// Whether the change of `member` since `old` may concern a waiting query. Tags concern all services, and so do
+    /// *node checks*, the health checks that apply to all of a member's instances.
     fn is_awaited(&self, old: &ServiceIndex, member: &MemberView) -> bool {
         let Some(new) = self.services_of(member) else {
             return true;
@@ -87,6 +95,7 @@ impl CatalogWaker {
 
         let keys = new.changes_since(old);
         let mut instances = old.select(&keys).chain(new.select(&keys));
+        // A key that names no instance is a tag or the node checks.
         keys.iter().any(|key| key.instance().is_none())
             || instances.any(|instance| self.interests.include(instance.name()))
     }
@@ -97,7 +106,7 @@ impl CatalogWaker {
 }
 
 /// The parts of a row that affect all of the member's instances. A change of any of them wakes the catalog.
-fn host(row: &MemberView) -> impl PartialEq {
+fn member_wide_state(row: &MemberView) -> impl PartialEq {
     let metadata = row
         .metadata
         .as_ref()

@@ -2,10 +2,10 @@
 //! members vanish at once, gossip may be blocked while their services still run. The node then connects to their
 //! instances, and lookups offer those that accept as a last resort. One such period is an *episode*.
 //!
-//! 1. A member is *missing* while it is silent or suspect, and for a minute after its death.
+//! 1. A member is *missing* while it is suspect or *silent* (it misses its probes), and for a minute after its death.
 //! 2. While the missing members outnumber the others, the node checks their instances' addresses.
-//! 3. A death in that state begins the doubt. A silence does not, because a short stall of one survivor would
-//!    revive the members that have died before it.
+//! 3. A death in that state begins the doubt. A silence does not: if two of five members have crashed, a short stall
+//!    of a third would otherwise put the two in doubt.
 //! 4. The doubt covers all missing members, so that the last to get a verdict does not get all the traffic.
 //!    The dead ones stay missing for `doubt_timeout`.
 //! 5. A member that goes missing over 30 s after the doubt's latest death is a *separate* failure, and is not
@@ -17,7 +17,11 @@
 //!    may be down once more, and the failed connections would then withdraw healthy instances.
 //!
 //! A member is never missing if it has left, is in maintenance, was already dead when this node learned of it, or
-//! has lost its gossip address to a member that responds.
+//! has lost its gossip address to a member that responds. A member that has announced a restart is missing, but does
+//! not count towards the majority of rule 2.
+//!
+//! A node that has declared a member dead while it reached no peer at all is *isolated*. It takes all other members
+//! for unresponsive, and every death for a mass failure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -38,7 +42,7 @@ use crate::time::Instant;
 const RECENT: Duration = Duration::from_secs(60);
 /// The time after a death in which further missing members belong to the same failure.
 const SAME_FAILURE: Duration = Duration::from_secs(30);
-/// The time that the remaining members get, once enough others have returned.
+/// The time for which a doubt outlasts the healing, so that the last missing members can return too (rule 6).
 const HEALING: Duration = Duration::from_secs(10);
 /// The time between reviews while nothing changes.
 const REVIEW_PERIOD: Duration = Duration::from_secs(1);
@@ -52,6 +56,7 @@ pub(super) struct Missing {
     doubts: Doubts,
     checks: AddressChecks,
     services: ServiceCache,
+    /// The time of the next periodic review. A review is one full run of `update`.
     review_at: Instant,
     /// Whether a check has a result that no review has read.
     has_new_evidence: bool,
@@ -71,7 +76,9 @@ struct Episode {
 
 /// One missing member.
 struct Absence {
+    /// When it went missing.
     since: Instant,
+    /// When this node saw it die. `None` while it is active, which means alive or suspect.
     died_at: Option<Instant>,
     /// Present while the node checks addresses.
     evidence: Option<Evidence>,
@@ -82,7 +89,7 @@ struct Evidence {
     /// The generation and version of the metadata that the addresses come from.
     source: (Generation, u32),
     checks: BTreeMap<IpAddr, AddressCheck>,
-    /// Whether an instance has a host name or no port.
+    /// Whether an instance cannot be checked, because it has a host name or no port.
     has_unchecked: bool,
 }
 
@@ -136,8 +143,8 @@ impl Missing {
         self.has_new_evidence = true;
     }
 
-    /// Catches up with the `new` rows, which differ from the `old` ones at the `replaced` positions or
-    /// else anywhere. Returns whether the doubts have changed.
+    /// Catches up with the `new` rows of the snapshot, one per member. They differ from the `old` ones at the
+    /// `replaced` positions, or anywhere if that is `None`. Returns whether the doubts have changed.
     pub(super) fn update(
         &mut self,
         [old, new]: [&[MemberView]; 2],
@@ -240,14 +247,16 @@ impl Missing {
             });
             if is_active {
                 absence.died_at = None;
-                // The connections may have failed only because this node's own network was down.
+                // Once an isolation ends, the checks start afresh. Their connections may have failed only because this
+                // node's own network was down.
                 absence.evidence.take_if(|_| was_isolated && !is_isolated);
             } else if was_active(old, &row.name) {
                 absence.died_at = Some(now);
                 census.has_new_death = true;
             }
 
-            // A dead member stays missing for longer if a doubt covers it (rule 4).
+            // A dead member stays missing for longer if a doubt covers it (rule 4). One that was already dead when this
+            // node learned of it has no `died_at`, and is dropped.
             let retention = match self.episode {
                 Some(_) if !is_separate(self.episode.as_ref(), absence.since) => self.timeout,
                 _ => self.timeout.min(RECENT),
@@ -282,6 +291,8 @@ impl Missing {
         });
     }
 
+    /// Starts checking the instances of each missing member, unless it is a separate failure (rule 5) or the checks
+    /// of its current metadata are running already.
     fn start_checks(&mut self, rows: &[MemberView]) {
         let members = self.members.len();
         for (name, absence) in &mut self.members {
@@ -297,7 +308,8 @@ impl Missing {
                 continue;
             }
 
-            // An instance that was offered until now must not vanish while its first attempt is pending.
+            // The instances of a member that is still active, or was declared dead in isolation, were offered until
+            // now. They must not vanish while the first connection is pending.
             let presume_reachable = is_hidden_by_isolation(row);
             let (targets, has_unchecked) =
                 targets(&self.services.read(name, metadata, None), address);
@@ -377,6 +389,7 @@ impl Evidence {
         let have_all_failed = !self.checks.is_empty()
             && doubt.unreachable.len() == self.checks.len()
             && !self.has_unchecked;
+        // If isolation hides the member, failed connections prove nothing, because this node's network may be down.
         let is_dead = row.status == Status::Dead && !doubt.is_hidden;
         let is_death_confirmed = is_dead && have_all_failed;
         (!is_death_confirmed).then_some(doubt)

@@ -1,4 +1,4 @@
-//! The member rows of a snapshot, updated in place.
+//! The rows of a snapshot, one per member, updated in place.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -12,14 +12,15 @@ use crate::protocol::{MemberState, Node, TableCursor};
 use crate::time::Instant;
 use crate::util::sorted::outer_join;
 
-/// The listed members as of `cursor`, sorted by name.
+/// The members of the core's table, sorted by name.
 pub(super) struct Rows {
     pub(super) members: Vec<MemberView>,
+    /// The position in the table's history of changes up to which `members` is current.
     pub(super) cursor: TableCursor,
 }
 
 impl Rows {
-    /// Reads every member, with fresh samples.
+    /// Reads every member. This also renews the values that drift without a change of the table, such as phi.
     pub(super) fn read(core: &Node, now: Instant, clock: &Clock) -> Self {
         let mut members: Vec<_> = core
             .members(now)
@@ -34,21 +35,22 @@ impl Rows {
 
     /// Replaces only the rows that have changed. Returns `None` if the core no longer knows which.
     pub(super) fn update(mut self, core: &Node, now: Instant, clock: &Clock) -> Option<Self> {
-        // Of the changed members, those that keep their row are taken out of this set below.
-        let mut moved: BTreeSet<NameHash> = core.changed_since(self.cursor)?.collect();
-        let listed: Vec<_> = moved
+        let changed: BTreeSet<NameHash> = core.changed_since(self.cursor)?.collect();
+        let listed: Vec<_> = changed
             .iter()
             .filter_map(|&hash| core.member(hash, now))
             .collect();
 
+        // A row is obsolete if its member is gone, or has returned as `Web1` instead of `web1`. Those two names have
+        // one hash, but sort differently. A row whose exact name is still listed is overwritten below instead.
+        let mut obsolete = changed;
         for member in &listed {
             if position(&self.members, &member.name).is_ok() {
-                moved.remove(&member.name.hash());
+                obsolete.remove(&member.name.hash());
             }
         }
-        // These members are gone, new or spelled differently.
-        if !moved.is_empty() {
-            self.members.retain(|row| !moved.contains(&row.name.hash()));
+        if !obsolete.is_empty() {
+            self.members.retain(|row| !obsolete.contains(&row.name.hash()));
         }
 
         for member in listed {
@@ -75,8 +77,8 @@ pub(super) fn replaced(
     core.changed_since(cursor)?.map(find).collect()
 }
 
-/// The old and new addresses of the members that were added or removed, or have changed in more than
-/// their tags and services. Both lists are sorted by name.
+/// The old and new addresses of the members that were added or removed, have moved or restarted, or have begun or
+/// ceased to be active (alive or suspect). Both lists are sorted by name.
 pub(super) fn changed_addresses(old: &[MemberView], new: &[MemberView]) -> BTreeSet<SocketAddr> {
     let process = |row: &MemberView| (row.address, row.status.is_active(), row.generation);
     let pairs = outer_join(old, new, |old, new| old.name.cmp(&new.name));
@@ -89,6 +91,7 @@ fn view(member: MemberState, core: &Node, clock: &Clock) -> MemberView {
     let is_heartbeat_current = member.heartbeat.generation == member.generation;
     let address = member.metadata.as_ref().map(|metadata| metadata.address);
     MemberView {
+        // The address is part of the metadata, but large metadata is fetched separately and may not have arrived.
         address: address.or_else(|| core.address_without_metadata(member.name.hash())),
         version: if is_heartbeat_current {
             member.heartbeat.version
@@ -111,7 +114,7 @@ fn view(member: MemberState, core: &Node, clock: &Clock) -> MemberView {
     }
 }
 
-/// A member that only an earlier run has seen.
+/// The row of a member that this node knows only from its store, because only an earlier run has seen it.
 pub(super) fn stored(member: &member::Remembered, last_seen: SystemTime) -> MemberView {
     MemberView {
         name: member.name.clone(),

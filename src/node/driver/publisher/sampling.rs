@@ -36,13 +36,15 @@ impl Sampling {
         self.current.receiver_count() > 0 && !*self.current.borrow()
     }
 
-    /// Decides whether the next snapshot gets samples.
+    /// Returns whether the next snapshot gets samples, which it does if there is a reader. Otherwise the samples are
+    /// marked as outdated.
     pub(super) fn begin(&self) -> bool {
         let mut wanted = false;
         // Decide under the lock, so that a new reader is either counted or made to wait.
         self.current.send_if_modified(|current| {
             wanted = self.current.receiver_count() > 0;
             *current &= wanted;
+            // No reader waits for the samples to become outdated, so none is notified.
             false
         });
         wanted

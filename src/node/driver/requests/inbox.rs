@@ -6,7 +6,7 @@
 //!
 //! `Node::update_tags` reads the tags, edits them on the caller's task and writes them back. For that it gets a
 //! [`Turn`], during which the other requests in turn wait. The caller's future may never be polled again, so a turn is
-//! not a lock: once its time is up, it passes to the next request that waits.
+//! not a lock: once its time is up, it passes to the next request that waits, and the late write is not run.
 
 use std::collections::VecDeque;
 use std::future::pending;
@@ -59,7 +59,7 @@ impl Requests {
         self.deliver(Arrival::Prompt(request)).await
     }
 
-    /// Queues a request that runs after all earlier ones and their turns.
+    /// Queues a request that runs after all earlier ones and their turns. If it has a `turn`, that begins as it runs.
     pub(in crate::node) async fn send_in_turn(
         &self,
         request: Request,
@@ -91,6 +91,7 @@ impl Requests {
 pub(in crate::node) struct Inbox {
     arrivals: mpsc::Receiver<Arrival>,
     turns: Turns,
+    /// Whether the previous request was one in turn, so that a prompt one goes next if there is any.
     was_last_in_turn: bool,
 }
 
@@ -151,7 +152,9 @@ impl Turns {
         if let Some((end, write)) = &mut self.current {
             let written = tokio::select! {
                 biased;
+                // An error means that the holder has given up its turn.
                 written = write => written.ok(),
+                // A turn outlasts its time for as long as nobody else waits.
                 () = sleep_until(*end), if !self.waiting.is_empty() => None,
             };
             self.current = None;

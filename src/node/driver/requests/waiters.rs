@@ -15,7 +15,8 @@ pub(crate) struct Waiters {
     /// The callers that wait until all members have caught up with a snapshot, each with that snapshot's index as its
     /// *mark*.
     checkpoints: Vec<(u64, Sender<()>)>,
-    /// The replies that wait for the next flush.
+    /// The replies that wait for the next *flush*, in which the driver publishes a snapshot and sends the core's
+    /// output.
     flush: Vec<Box<dyn FnOnce() + Send>>,
 }
 
@@ -37,6 +38,7 @@ impl Waiters {
     }
 
     pub(super) fn await_checkpoint(&mut self, mark: u64, reply: Sender<()>) {
+        // A checkpoint may never be reached, so the callers that have given up are dropped here.
         self.checkpoints.retain(|(_, reply)| !reply.is_closed());
         self.checkpoints.push((mark, reply));
     }

@@ -85,13 +85,14 @@ impl Streams {
 
     /// Sends `frames` on `stream` and keeps it open as a watch until the last reply.
     pub(super) fn accept_watch(&mut self, stream: StreamId, frames: Vec<Vec<u8>>) {
-        let (last, next) = oneshot::channel();
+        // `reply` uses up the stream's sender, so the task is given a second channel for the last reply.
+        let (last_sender, last_receiver) = oneshot::channel();
         let reply = Reply {
-            next: Some(next),
+            next: Some(last_receiver),
             ..frames.into()
         };
         if self.reply(stream, reply) {
-            self.insert(stream, last);
+            self.insert(stream, last_sender);
         }
     }
 

@@ -15,14 +15,15 @@ pub(super) struct Entries {
     routine: VecDeque<Arc<LogEntry>>,
     /// Total payload size of `main`.
     bytes: usize,
-    /// The runs of consecutive ids that were trimmed from `routine`, in order. They tell a hole that the store can fill
-    /// from one whose entries are lost.
+    /// The runs of consecutive ids that were evicted from `routine`, in order. A reader that finds ids missing learns
+    /// from them whether to ask the persistent store, or whether the entries are lost.
     trimmed: VecDeque<Range<u64>>,
 }
 
 impl Entries {
     pub(super) fn push(&mut self, entry: LogEntry) {
         if entry.what.is_routine() {
+            // Make room for one entry, whatever the id of the oldest.
             self.trim(EVENTS_MAX - 1, u64::MAX);
             self.routine.push_back(Arc::new(entry));
             return;
@@ -48,6 +49,7 @@ impl Entries {
         }
     }
 
+    /// Gives this node's events their new generation and sequence number, after it has reused sequence numbers.
     pub(super) fn renumber(&mut self, renumbering: &Renumbering) {
         for entry in &mut self.main {
             if let Logged::User(event) = &mut Arc::make_mut(entry).what
@@ -59,6 +61,7 @@ impl Entries {
         }
     }
 
+    /// Evicts the oldest entry, whichever queue holds it.
     pub(super) fn drop_oldest(&mut self) {
         let Some(oldest) = self.oldest().cloned() else {
             return;
@@ -97,6 +100,7 @@ impl super::EventLog {
     /// Whether all of `ids` are known to be evicted routine entries.
     pub(crate) fn was_trimmed(&self, ids: &Range<u64>) -> bool {
         let trimmed = &self.ring().entries.trimmed;
+        // Runs are sorted and never touch, so only the first that reaches the end of `ids` can contain them all.
         let run = trimmed.get(trimmed.partition_point(|run| run.end < ids.end));
         run.is_some_and(|run| run.start <= ids.start)
     }

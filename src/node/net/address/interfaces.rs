@@ -71,8 +71,8 @@ pub(crate) fn list() -> io::Result<Vec<Interface>> {
 /// be listed.
 #[must_use]
 pub fn is_of_this_host(ip: IpAddr) -> Option<bool> {
-    // All of 127.0.0.0/8 is local, whatever the interface lists. The route lookup is a shortcut:
-    // listing is slow on a host with thousands of containers.
+    // All of 127.0.0.0/8 is local, whatever the interface lists. The route to a local address usually starts at that
+    // address, which is a shortcut: listing is slow on a host with thousands of containers.
     if ip.is_loopback() || route_source(SocketAddr::new(ip, 1)) == Some(ip) {
         return Some(true);
     }
@@ -100,7 +100,7 @@ pub(in crate::node) fn shared_with_most(peers: &[SocketAddr]) -> Option<IpAddr> 
 }
 
 /// The source address of the route to `target`, if there is a route. Connecting a UDP socket only
-/// consults the routing table; no packet is sent.
+/// consults the routing table; no packet is sent. Callers that have only an IP address pass the arbitrary port 1.
 pub(in crate::node) fn route_source(target: SocketAddr) -> Option<IpAddr> {
     let socket = UdpSocket::bind((wildcard_like(target.ip()), 0)).ok()?;
     socket.connect(target).ok()?;
@@ -129,6 +129,7 @@ pub(crate) fn own_source(target: SocketAddr) -> Option<IpAddr> {
 
 /// The IPv6 addresses from SLAAC or DHCPv6. Only Linux tells them from static ones.
 fn autoconfigured_addresses() -> Vec<IpAddr> {
+    // The kernel's `IFA_F_PERMANENT`, which an address without a limited lifetime has.
     const PERMANENT: u32 = 0x80;
     let table = std::fs::read_to_string("/proc/thread-self/net/if_inet6").unwrap_or_default();
     let parse = |line: &str| {
@@ -175,6 +176,7 @@ fn primary_address(
         .iter()
         .filter(|other| is_primary(other) && is_usable(other))
         .filter(|other| other.device() == floating.device() || shares_network(other))
+        // Prefer an address whose network contains `ip`, and then the source of the default route.
         .min_by_key(|other| (!other.network.contains(&ip), !is_default(other)))?;
     Some(primary.ip)
 }

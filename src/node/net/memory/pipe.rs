@@ -29,7 +29,8 @@ pub(super) struct Pipe {
     is_reset: Arc<AtomicBool>,
 }
 
-/// Waits until a segment has crossed `link`.
+/// Waits until a segment has crossed `link`. For each transmission, the `fabric` draws a random delay, or `None` if
+/// the segment is lost.
 pub(super) async fn transmit(fabric: &Mutex<Fabric>, link: Link) -> io::Result<()> {
     for _ in 0..TRANSMISSIONS_MAX {
         let delay = fabric
@@ -76,6 +77,7 @@ async fn carry(
     let mut segment = vec![0; WINDOW_BYTES];
     loop {
         let bytes = reader.read(&mut segment).await?;
+        // The end of the stream, a read of 0 bytes, has to cross the link too.
         transmit(fabric, link).await?;
         if bytes == 0 || writer.write_all(&segment[..bytes]).await.is_err() {
             return writer.shutdown().await;
@@ -98,7 +100,8 @@ impl AsyncRead for Pipe {
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
-        if buffer.filled().len() == before && self.is_reset.load(Ordering::Relaxed) {
+        let has_ended = buffer.filled().len() == before;
+        if has_ended && self.is_reset.load(Ordering::Relaxed) {
             return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
         }
         Poll::Ready(Ok(()))
