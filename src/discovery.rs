@@ -2,12 +2,23 @@
 //!
 //! [`decide`] is the only place with that rule. DNS, the native and the Consul routes, the library and the follower
 //! describe their instances as [`Candidate`]s, apply their own filters, and render the [`Decision`]. The commands and
-//! the page show what the native route has rendered.
+//! the web page show what the native route has rendered.
+//!
+//! A *tier* is the confidence that an instance is running. From best to worst, the tiers are:
+//!
+//! - *confirmed*: its member is alive.
+//! - *withdrawn*: this agent is leaving, and the instance went with that leave or with a simultaneous one.
+//! - *suspect*: its member is suspected of having failed.
+//! - *in doubt*: its member was lost together with most of the cluster, and may still be running.
+//! - *hidden*: this node has lost contact with all peers, and has no evidence that the instance runs.
+//!
+//! A member *marks* itself while its own network link is faulty. An instance can be tied to a lock by a *lease*, so
+//! that only the lock's holder offers it.
 //!
 //! The steps apply in this order, and each sees only what the previous ones have left:
 //!
 //! 1. Of the instances that one lock offers, only that of the [latest holder](leases) counts.
-//! 2. An instance needs a [`Tier`], so no check may be critical, and its member must be running or in doubt.
+//! 2. An instance needs a [`Tier`], so no check may be critical, and its member must be running, in doubt or hidden.
 //! 3. Only the best tier is offered. Suspicion and doubt therefore never displace a confirmed instance.
 //! 4. An instance behind a faulty link comes last. It is left out only if its member allows that, and others can
 //!    [replace](links) it.
@@ -16,10 +27,6 @@
 //!
 //! Monitoring counts healthy instances by [`Availability`](crate::member::Availability) instead, because a last resort
 //! must not hide an outage.
-//!
-//! A member is *in doubt* if it was lost together with most of the cluster, and may still be running. A member *marks*
-//! itself while its own network link is faulty. An instance can be tied to a lock, so that only the lock's holder
-//! offers it.
 
 mod doubt;
 mod leases;
@@ -46,6 +53,7 @@ pub(crate) trait Candidate {
     /// The load-balancing weight for that state.
     fn weight(&self) -> u16;
 
+    /// Whether it is in this node's zone, in its region, or further away.
     fn distance(&self) -> Distance;
 
     /// The effect of its member's mark for a faulty link, if it has one. A node that is marked itself ignores the marks
@@ -92,6 +100,7 @@ pub(crate) struct Policy {
     /// Whether the client has no way to handle an error, as a load balancer has none. It then prefers the instances of
     /// [`Tier::Hidden`] to none.
     pub(crate) accepts_hidden: bool,
+    /// Set for a nearby lookup. It says how many instances are enough in step 5.
     pub(crate) nearby: Option<Nearby>,
 }
 
@@ -143,11 +152,11 @@ pub(crate) fn decide<T: Candidate>(
             .into_iter()
             .map(|candidate| (policy.tier_of(&candidate), candidate)),
     );
-    // Step 1. `tier_of` has already applied step 2.
+    // `tier_of` has applied step 2. Step 1 takes precedence: it sees all candidates, and overwrites that result.
     for position in leases::superseded(ranked.iter().map(|(_, candidate)| candidate)) {
         ranked[position].0 = Err(Reason::Superseded);
     }
-    // Step 3.
+    // Step 3. The best tier sorts first.
     let best = ranked.iter().filter_map(|(tier, _)| tier.ok()).min();
 
     let judge = |(tier, candidate)| match tier {
@@ -162,10 +171,10 @@ pub(crate) fn decide<T: Candidate>(
         may_be_empty: knowledge == Knowledge::Complete,
     };
 
+    // Step 4 puts the marked instances last, and then leaves out those that others can replace.
     decision
         .verdicts
         .sort_by_key(|(candidate, _)| candidate.is_marked());
-    // Step 4 has put the marked instances last, and now leaves out those that others can replace.
     let replaced = links::replaced(decision.offered());
     decision.withhold(Reason::FaultyLink, |position, _| {
         replaced.contains(&position)
@@ -221,7 +230,7 @@ impl<T> Decision<T> {
         offered.map(|(candidate, _)| candidate).collect()
     }
 
-    /// Withholds the offered instances that `selects` accepts, given their position among those.
+    /// Withholds the offered instances for which `selects` is true. It gets each one's position in `offered()`.
     fn withhold(&mut self, reason: Reason, selects: impl Fn(usize, &T) -> bool) {
         let offered = self
             .verdicts

@@ -1,4 +1,7 @@
 //! A node with the agent's store and metrics, inside another program.
+//!
+//! The *node* is a member of the cluster. The *store* is the SQLite database that keeps its identity, known members and
+//! events.
 
 use std::ops::Deref;
 use std::path::PathBuf;
@@ -84,6 +87,7 @@ impl EmbeddedAgent {
         let opening = runtime.spawn_blocking(move || {
             open_store(&mut prepared, store_dir).map(|store| (store, prepared))
         });
+        // The outer error means that the runtime is shutting down, or that the task has panicked.
         let (store, prepared) = opening.await.map_err(|_| StartError::NoRuntime)??;
         let metrics = Arc::new(Metrics::new());
         store.count_in(&metrics);
@@ -137,6 +141,9 @@ impl std::fmt::Debug for EmbeddedAgent {
 }
 
 /// Opens the store, and applies its identity and keyring to `options`.
+///
+/// The identity is the node's ID and its *generation*, a number that tells its runs apart. `options` proposes both, but
+/// the store decides, because it knows the earlier runs.
 fn open_store(
     options: &mut NodeConfig,
     dir: Option<PathBuf>,
@@ -160,20 +167,22 @@ fn open_store(
         restore_keyring(options, &file)?;
         store.keep_keyring(file);
     }
-    store.set_retention(options.config.event_retention, None);
+    let default_size = None;
+    store.set_retention(options.config.event_retention, default_size);
     options.generation = store.generation();
     options.node_id = store.node_id();
     options.store = store.clone();
     Ok(store)
 }
 
+/// Replaces the keys in `options` with the saved keyring, if there is one.
 fn restore_keyring(options: &mut NodeConfig, file: &RingFile) -> Result<(), OpenError> {
     let Some(ring) = file.read()? else {
         return Ok(());
     };
     let saved = ring.primary_id();
     // The saved keyring wins over the builder's keys, because it has the rotations since they were configured. A first
-    // key that it has never had belongs to another cluster, or is a mistake.
+    // key that it has never had belongs to another cluster, or is a mistake. A builder without keys accepts any.
     let given = options
         .keyring
         .as_ref()

@@ -104,13 +104,16 @@ pub struct Follower(Arc<Task>);
 #[derive(Debug)]
 struct Task {
     shared: Arc<Shared>,
+    /// Counts the views that have been stored.
     changes: watch::Receiver<u64>,
     task: JoinHandle<()>,
 }
 
+/// What the polling task writes, and the handles read.
 #[derive(Debug)]
 struct Shared {
     view: ArcSwap<View>,
+    /// Whether an agent is being followed at present.
     current: AtomicBool,
     error: ArcSwapOption<AgentError>,
 }
@@ -243,8 +246,9 @@ async fn run(agents: Vec<Agent>, access: Access, shared: Arc<Shared>, changed: w
     let mut failed = 0;
 
     for agent in agents.iter().cycle() {
-        let mut received = false;
-        // An isolated agent reports all other members as dead, so its table is the last resort.
+        let mut has_worked = false;
+        // An isolated agent reports all other members as dead. Its table is therefore used only once every agent has
+        // failed, or if there is no other agent to try.
         let is_last_resort = failed >= agents.len() || agents.len() == 1;
         let publish = |view: View| {
             let isolated = view.is_of_an_isolated_agent();
@@ -252,23 +256,25 @@ async fn run(agents: Vec<Agent>, access: Access, shared: Arc<Shared>, changed: w
                 shared.view.store(Arc::new(view));
                 changed.send_modify(|count| *count += 1);
             }
+            // Even if its table was used, an isolated agent counts as failed, so that the search goes on.
             if isolated {
                 return Err(AgentError::Isolated);
             }
 
-            received = true;
+            has_worked = true;
             shared.error.store(None);
             shared.current.store(true, Ordering::Release);
             Ok(())
         };
 
+        // `follow` passes each new table to `publish`, and returns only when that or the agent fails.
         let error = agent.follow(&access, publish).await;
         shared.current.store(false, Ordering::Release);
         tracing::debug!(agent = agent.address(), %error, "trying the next agent");
         shared.error.store(Some(Arc::new(error)));
 
         // An agent that has worked for a while starts a new round, in which its own failure is the first.
-        if received {
+        if has_worked {
             failed = 0;
             backoff = BACKOFF;
         }

@@ -71,6 +71,7 @@ pub struct AgentConfig {
     /// The networks besides loopback for which other zones are forwarded.
     pub(crate) dns_forward_from: Vec<Clients>,
     pub(crate) http_writes: HttpWrites,
+    /// The networks whose clients may write without credentials.
     pub(crate) http_write_from: WriteNetworks,
     /// Further host names that those networks may use for the agent, in lower case.
     pub(crate) http_hosts: Vec<String>,
@@ -78,7 +79,7 @@ pub struct AgentConfig {
     pub http_security: HttpSecurity,
     /// An agent without one keeps all state in memory.
     pub(crate) data_dir: Option<PathBuf>,
-    /// Whether `data_dir` is `off`, so that no default applies.
+    /// Whether the setting `data_dir` is `off`, so that no default directory applies.
     pub(crate) is_data_dir_off: bool,
     /// Whether `data_dir` is the default in the user's state directory. The operator has then not chosen it.
     pub(crate) is_data_dir_in_home: bool,
@@ -94,7 +95,7 @@ pub struct AgentConfig {
     pub profile: Profile,
     /// Tags of this member.
     pub tags: Tags,
-    /// Sorted by name.
+    /// The services given as `NAME=PORT`, sorted by name. The others are in `definitions`.
     pub(crate) services: Vec<Service>,
     pub(crate) log_format: LogFormat,
     /// Directives of the log filter, such as `info` or `info,rumord::node=debug`.
@@ -110,6 +111,7 @@ pub struct AgentConfig {
     pub(crate) definitions: Definitions,
     /// The setting `consul_config`: Consul's files from which some of the definitions come.
     pub(crate) link: Link,
+    /// The certificates of HTTPS and gRPC health checks.
     pub(crate) check_tls: TlsFiles,
     /// Whether discovery treats suspect members as alive.
     pub(crate) keep_suspects: bool,
@@ -124,8 +126,9 @@ pub struct AgentConfig {
     pub(crate) http_connections: Option<usize>,
     /// Whether the agent keeps and accepts the idle TCP connections that reveal the exit of a process.
     pub(crate) exit_detection: bool,
+    /// Whether and how this member tells others that its own network link is faulty.
     pub(crate) mark_faulty_link: LinkMarking,
-    /// Whether the agent may be part of the lock group.
+    /// Whether the agent may be one of the few members that grant locks.
     pub(crate) voter: bool,
     /// The time after its death or leave at which this member is forgotten, in whole seconds.
     pub(crate) ephemeral: Option<Duration>,
@@ -221,8 +224,8 @@ impl AgentConfig {
         }
     }
 
-    /// Sets the member name. A name too long for the wire is shortened, and gossiped in full as
-    /// an attribute.
+    /// Sets the member name. A name too long for the wire is shortened, and gossiped in full in a
+    /// reserved tag.
     pub(crate) fn set_name(&mut self, name: &str) -> Result<(), String> {
         self.name = parse_member_name(name)?;
         if self.name.as_str() != name {

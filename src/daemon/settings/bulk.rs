@@ -23,10 +23,10 @@ pub(crate) struct Excess {
 /// Applies the limits of every configuration file.
 pub(crate) fn check_file(text: &str) -> Result<(), Excess> {
     let mut tables = 0;
-    // When a value is reached, this is its key.
+    // The last key or scalar before `token`. If `token` is a value, this is its key.
     let mut previous_word: &[u8] = &[];
     for (number, (offset, token)) in tokens(text).enumerate() {
-        // Each dot in a TOML key opens a table.
+        // Each dot in a TOML key opens a table. The dot of a float counts too, which errs on the safe side.
         tables += usize::from(matches!(token, b"{" | b"[" | b"."));
         let is_long = token.len() > TOKEN_BYTES_MAX && is_word(token);
         let problem = if tables > TABLES_MAX {
@@ -63,7 +63,8 @@ pub(crate) fn check_request(text: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Splits `text` into tokens, none of them empty, with their offsets. A string or a comment is one.
+/// Splits `text` into tokens, with their offsets. A token is a string, a comment, a run of spaces, a bare word or any
+/// other single byte.
 fn tokens(text: &str) -> impl Iterator<Item = (usize, &[u8])> {
     let mut offset = 0;
     std::iter::from_fn(move || {
@@ -85,6 +86,7 @@ fn prefix_length(text: &[u8], is_part: impl Fn(u8) -> bool) -> usize {
     end.unwrap_or(text.len())
 }
 
+/// Whether `byte` may be part of an unquoted TOML key.
 fn is_bare(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-')
 }
@@ -109,6 +111,7 @@ fn string_length(text: &[u8], quote: u8) -> usize {
     while let Some(rest) = text.get(at..).filter(|rest| !rest.is_empty()) {
         match rest[0] {
             b'\n' if !is_multiline => break,
+            // Only double quotes have escapes.
             b'\\' if quote == b'"' => at += 2,
             first if first == quote && rest.starts_with(delimiter) => {
                 // In triple quotes, the content may end in up to two quotes, so up to five in a row belong to the

@@ -1,7 +1,8 @@
 //! The settings that an import builds from the options of Serf or Consul.
 //!
-//! The result never grants more access than the original, and drops nothing that clients depend on. If an option that
-//! matters in either way cannot be converted, [`Import::refuse`] keeps the result from starting.
+//! The result never grants more access than the original, and drops nothing that clients depend on. If an option cannot
+//! be converted, and ignoring it would break either rule, [`Import::refuse`] records a *decision* for the operator. An
+//! agent does not start with the result until that is made.
 //!
 //! In this file, an *option* belongs to Serf or Consul, and a *setting* to rumord.
 
@@ -123,6 +124,7 @@ impl Import {
         self.note("insecure", warning);
     }
 
+    /// Makes the result require an API token for writes, and with `for_reads` also for reads.
     pub(crate) fn require_token(&mut self, option: &str, for_reads: bool) {
         self.set(option, "http_token_file", TOKEN_FILE);
         let mut remedy = format!("put NAME:TOKEN in {TOKEN_FILE}");
@@ -178,6 +180,7 @@ impl Import {
             .or_default()
             .insert(option.into());
 
+        // `http` and `dns` are single settings, but a file shows several addresses as an array.
         let value = if key.takes_addresses() && text.contains(',') {
             Vec::from_iter(text.split(',')).into()
         } else {
@@ -208,13 +211,14 @@ impl Import {
 
     /// Replaces the product's default port with rumord's, so that both can run during a migration.
     pub(crate) fn set_address(&mut self, option: &str, name: &str, text: &str) {
+        // `provider=...` is not an address, so it is passed on unchanged. `join` rejects it, and names the alternative.
         if is_cloud_auto_join(text) {
             return self.set(option, name, text);
         }
 
         let product = self.product;
         let port = product.gossip_port();
-        // A join address may be written as NODE/HOST:PORT.
+        // A join address may be written as NODE/HOST:PORT, and only HOST:PORT is kept.
         let address = text
             .rsplit('/')
             .next()

@@ -57,7 +57,7 @@ impl SettingsError {
         Self::new(Origin::Value(place.clone()), &problem)
     }
 
-    /// Marks the error as a conflict between values rather than one invalid flag.
+    /// Marks the error as a conflict between values. That changes the exit code if its location is a flag.
     pub(super) fn into_conflict(self) -> Self {
         let origin = match self.origin {
             Origin::Value(place) => Origin::Conflict(place),
@@ -153,8 +153,8 @@ impl fmt::Display for SettingsError {
 
 impl std::error::Error for SettingsError {}
 
-/// Cuts a message off before the first text that it quotes from the configuration, which may be a secret. It also cuts
-/// at an ellipsis, because a shortened message may have lost its opening quote there.
+/// Cuts a message off at its first double quote, because text quoted from the configuration may be a secret. It also
+/// cuts at an ellipsis: if the middle of a long message was left out, the opening quote may have gone with it.
 pub(crate) fn without_value(message: String) -> String {
     match message.split_once(['"', ELLIPSIS]) {
         Some((start, _)) => format!("{start}... (see the log)"),

@@ -79,8 +79,8 @@ impl Key {
         (self.default)(&AgentConfig::preset(profile))
     }
 
-    /// The profiles whose default differs from that of `lan`, such as `local: 2s, wan: 10s`; none
-    /// for the profile itself.
+    /// The profiles whose default differs from that of `lan`, such as `local: 2s, wan: 10s`. The setting `profile`
+    /// itself has none, since it would only repeat their names.
     pub(crate) fn other_defaults(&self) -> Option<String> {
         let usual = self.default_text(Profile::Lan)?;
         let differing = [Profile::Local, Profile::Wan]

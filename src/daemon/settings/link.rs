@@ -19,9 +19,10 @@ use crate::api::{Problem, ProblemKind};
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Link {
     pub(crate) paths: Vec<PathBuf>,
-    /// Stands for Consul's flag `-enable-local-script-checks`.
+    /// The setting `consul_script_checks`, which stands for Consul's flag `-enable-local-script-checks`.
     pub(crate) allows_commands: bool,
-    /// The fingerprints of the converted settings at the time of the import. Empty if they are unknown.
+    /// The setting `consul_imported`: the result of `Fingerprints::items` at the time of the import. Empty if that is
+    /// unknown.
     pub(crate) imported: BTreeSet<String>,
     /// What the files contained when they were read.
     pub(crate) found: Linked,
@@ -31,8 +32,10 @@ pub(crate) struct Link {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Linked {
     pub(crate) files: Vec<PathBuf>,
-    /// A hash of each option that only an import converts. The values may be secrets.
+    /// The options that only an import converts, by name. Each value is kept as a hash, because it may be a secret.
+    /// A reload compares these with the ones from the start.
     pub(crate) options: BTreeMap<String, u64>,
+    /// What an import of the files would give now. It is compared with `Link::imported`.
     pub(crate) fingerprints: Fingerprints,
     /// The keys that are neither definitions nor known options, each with its file.
     pub(crate) unknown: Vec<(PathBuf, String)>,
@@ -41,6 +44,8 @@ pub(crate) struct Linked {
 impl Link {
     /// Returns a problem if a new import of the `current` files would give other settings than the last one did.
     pub(crate) fn outdated_import(&self, current: &Linked) -> Option<Problem> {
+        // There is nothing to compare without the old hashes. Files without options need no new import either: the
+        // operator has deleted the options, and kept only the definitions.
         if self.imported.is_empty() || current.options.is_empty() {
             return None;
         }
@@ -82,6 +87,7 @@ impl Link {
     /// Takes over the settings of a reload. Returns a warning about the edits that have had no effect since
     /// the paths were first read.
     pub(crate) fn reload(&mut self, reloaded: &Link) -> Option<String> {
+        // Other paths have other options, so the comparison starts anew.
         if self.paths != reloaded.paths {
             self.clone_from(reloaded);
         }
@@ -115,8 +121,9 @@ pub(crate) fn describe_unknown((path, key): &(PathBuf, String)) -> String {
     )
 }
 
-/// An item that shows that the import has also stored hashes of the options that needed a decision. If it is absent, a
-/// missing hash proves nothing, because the operator may have decided on that option already.
+/// An item of `consul_imported` that shows that it lists a hash for every option that needed a decision. An option
+/// without a hash is then new. If this item is absent, nothing is known, and no option is reported, because the
+/// operator may have decided on it already.
 const HAS_DECISIONS: &str = "=decisions";
 
 /// Hashes of the settings that an import makes of Consul's options.
@@ -150,9 +157,10 @@ impl Fingerprints {
     pub(crate) fn changed_since(&self, imported: &BTreeSet<String>) -> Vec<String> {
         let differing = self.settings.symmetric_difference(imported);
         let names = differing.filter_map(|item| item.split('=').next());
-        // The items without a name are those of decisions.
+        // The items of decisions have the form `=HASH`, so their name is empty.
         let settings = BTreeSet::from_iter(names.filter(|name| !name.is_empty()));
 
+        // The options are omitted if one of them has the name of the setting.
         let describe = |setting: &str| match self.sources.get(setting) {
             Some(options) if !options.contains(setting) => {
                 let options = Vec::from_iter(options.iter().map(String::as_str));

@@ -29,7 +29,7 @@ impl Value {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RawSettings {
     values: BTreeMap<&'static str, Vec<Value>>,
-    /// The names in `values` that only flags or variables have set, and no file.
+    /// The names in `values` that only flags or variables have set. `is_fragment` ignores them, as it judges the files.
     added_by_overrides: BTreeSet<&'static str>,
     /// The `[[handler]]` and `[[webhook]]` tables.
     pub(crate) recipients: Vec<Recipient>,
@@ -81,7 +81,8 @@ impl RawSettings {
         self
     }
 
-    /// Whether the files define services, checks, tags or handlers, and say nothing about the agent itself.
+    /// Whether the files define services, checks, tags or handlers, and say nothing about the agent itself. Such files
+    /// are meant to extend another one.
     pub fn is_fragment(&self) -> bool {
         const DEFINING: [&str; 5] = [
             "tag",
@@ -92,10 +93,11 @@ impl RawSettings {
         ];
         let has_tables = self.last_definition.is_some() || !self.recipients.is_empty();
         let names = self.values.keys();
-        let mut names = names
+        let mut in_files = names
             .filter(|name| !self.added_by_overrides.contains(*name))
             .peekable();
-        (has_tables || names.peek().is_some()) && names.all(|name| DEFINING.contains(name))
+        let has_content = has_tables || in_files.peek().is_some();
+        has_content && in_files.all(|name| DEFINING.contains(name))
     }
 
     /// All values of the key named `name`.

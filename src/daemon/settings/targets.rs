@@ -1,7 +1,7 @@
 //! Parses the `[[handler]]` and `[[webhook]]` tables of a configuration file, and `--event-handler`.
 //!
-//! A *target* is a handler or a webhook. A `Recipient` is a target together with its signing keys and the rules for the
-//! order and delay of its deliveries.
+//! A *target* receives events: a handler is a program to run, and a webhook is a URL to post to. A `Recipient` is a
+//! target together with its signing keys and the rules for the order and delay of its deliveries.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -29,7 +29,7 @@ use crate::util::value::{duration, normalize_word};
 
 /// Maximum number of handlers and webhooks. This is a generous bound.
 pub(super) const TARGETS_MAX: usize = 64;
-/// Domain separator for the hash that names an `--event-handler`.
+/// Domain separator for the hash that names an `--event-handler`: "serf" in ASCII.
 const NAME_HASH_DOMAIN: u64 = 0x7365_7266;
 /// Headers that the agent sets on every request.
 const OWN_HEADERS: [&str; 4] = ["content-type", "content-length", "host", "idempotency-key"];
@@ -82,9 +82,11 @@ pub(crate) fn describes(name: &str) -> bool {
     [HANDLER, WEBHOOK].contains(&name)
 }
 
-/// A table name, and a function that maps spans of its file to line numbers.
+/// The tables of one kind in one file.
 pub(crate) struct Source<'a, F> {
+    /// `handler` or `webhook`.
     pub(crate) kind: &'a str,
+    /// Maps a range of bytes in the file to its line.
     pub(crate) place: F,
 }
 
@@ -139,7 +141,7 @@ impl<F: Fn(std::ops::Range<usize>) -> Location> Source<'_, F> {
         let mut recipient = Recipient::from(target);
 
         // `format` is applied first, because it decides which kinds are valid. `kinds` comes next, because it decides
-        // what `after` and `names` mean, and sets a default that `attempts` may override.
+        // what `after` and `names` mean, and sets a default that `attempts` may override. `false` sorts first.
         let mut fields: Vec<_> = fields.iter().collect();
         fields.sort_by_key(|(key, _)| (key.get_ref() != "format", key.get_ref() != "kinds"));
         for (key, value) in fields {
@@ -194,7 +196,7 @@ pub(super) fn add_event_handler(targets: &mut Vec<Recipient>, text: &str) -> Res
     let kinds = serf_kinds(filters.split_terminator(','))
         .map_err(|problem| format!("{problem}; put *= before a command that contains ="))?;
 
-    // The name identifies pending deliveries, so it must not depend on the handler's position.
+    // The name is a hash of the text. Pending deliveries refer to it, so it must not depend on the handler's position.
     let hash = keyed_hash(NAME_HASH_DOMAIN, text.as_bytes()) >> 32;
     let target = Target {
         name: format!("{SERF_NAME_PREFIX}{hash:08x}"),
@@ -205,7 +207,7 @@ pub(super) fn add_event_handler(targets: &mut Vec<Recipient>, text: &str) -> Res
             kinds,
             ..Filter::default()
         },
-        // Serf has no timeout.
+        // Serf has no timeout, so the longest one comes closest.
         timeout: TIMEOUT_MAX,
         attempts: SERF_ATTEMPTS,
     };
@@ -245,7 +247,7 @@ fn set(
             "json" => {}
             "serf" => {
                 // A target has no field for its format: it counts as a Serf handler if its filter has kinds in Serf's
-                // syntax.
+                // syntax. The filter for all events marks it as one, until `kinds` narrows that.
                 target.filter.kinds = vec![SerfFilter::ALL.to_kind()];
                 target.attempts = SERF_ATTEMPTS;
             }
@@ -256,12 +258,13 @@ fn set(
         }
         ("kinds", action) => {
             target.filter.kinds = kinds(value, action)?;
-            // The receiver of an alert may be down for hours, and a delivery that has run out of attempts would alert
-            // nobody.
+            // The kind `problem` makes the target a receiver of alerts. It may be down for hours, and a delivery that
+            // has run out of attempts would alert nobody.
             if target.filter.takes_problems() {
                 target.attempts = ATTEMPTS_MAX;
             }
         }
+        // `after` is the time for which a problem must last before it is sent.
         ("after", _) if target.filter.takes_problems() => *after = duration(&scalar(value)?)?,
         ("after", _) => {
             return Err(
@@ -276,6 +279,7 @@ fn set(
         ("tags", _) => target.filter.tags = tags(value)?,
         ("timeout", _) => target.timeout = timeout(value)?,
         ("attempts", _) => target.attempts = attempts(value)?,
+        // This says which later deliveries wait for a retry: all or none. By default, only related ones wait.
         ("ordered", _) => match value {
             DeValue::Boolean(false) if is_serf => {
                 return Err("Serf handlers are always ordered; remove this key".into());
@@ -509,6 +513,7 @@ fn checked_headers(value: &DeValue<'_>) -> Result<BTreeMap<String, String>, Stri
     Ok(headers)
 }
 
+/// Fails if `headers` has one of the `reserved` names, which must be in lower case.
 fn check_not_set(headers: &BTreeMap<String, String>, reserved: &[&str]) -> Result<(), String> {
     let is_reserved = |name: &&String| reserved.contains(&name.to_ascii_lowercase().as_str());
     match headers.keys().find(is_reserved) {

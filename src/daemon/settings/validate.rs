@@ -1,4 +1,7 @@
 //! Validation that involves several settings.
+//!
+//! Each rule tests the merged `settings`. It uses `raw`, the values as they were written, to find the flag, variable or
+//! line at which to report an error.
 
 use std::net::SocketAddr;
 
@@ -30,8 +33,9 @@ fn protocol(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsErr
     if let Some(value) = raw.last(error.key) {
         return Err(SettingsError::at(&value.place, problem));
     }
-    // The operator has not set the parameter that is out of range, so another setting has moved its bounds. The last
-    // such setting in the table is blamed, which prefers an individual setting to the profile.
+    // The operator has not set the parameter that is out of range, so another setting has moved its bounds. Of several
+    // such settings, the last in `keys::all` is blamed. The profile comes before those that it presets, so it is blamed
+    // only if none of them is a cause.
     let culprit = keys::all()
         .filter(|key| is_cause(key.name, &error, raw))
         .last()
@@ -54,6 +58,7 @@ fn is_cause(name: &str, error: &ConfigError, raw: &RawSettings) -> bool {
             .is_ok_and(|without| without.protocol.check().as_ref() != Err(error))
 }
 
+/// The services and checks must be consistent, and fit in the gossiped metadata along with the tags.
 pub(crate) fn metadata(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError> {
     let checked = settings.all_definitions().and_then(|all| {
         all.validate(&settings.tags)
@@ -65,7 +70,8 @@ pub(crate) fn metadata(settings: &AgentConfig, raw: &RawSettings) -> Result<(), 
     })
 }
 
-/// A voter must remember its votes, and accept Raft messages only from members.
+/// A voter is one of the agents that grant locks through Raft. It must remember its votes, and accept Raft messages
+/// only from members.
 fn voter(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError> {
     let problem = if !settings.voter {
         return Ok(());
@@ -88,6 +94,7 @@ fn ports(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError>
     all.extend(settings.dns.known().map(|address| ("dns", address)));
     for (index, &(first, one)) in all.iter().enumerate() {
         for &(second, other) in &all[index + 1..] {
+            // One setting may list an address twice over, as in 0.0.0.0:7481 and 127.0.0.1:7481.
             let problem = if first == second && (includes(one, other) || includes(other, one)) {
                 format!("{first} has both {one} and {other}; keep only the wider one")
             } else if overlaps(one, other) {
@@ -111,6 +118,7 @@ fn overlaps(one: SocketAddr, other: SocketAddr) -> bool {
         && (one.ip() == other.ip() || covers_all)
 }
 
+/// Reads can require credentials only if there is a way to verify them.
 fn reads(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError> {
     if !settings.protects_reads() || settings.http_security.authenticates() {
         return Ok(());
@@ -119,7 +127,8 @@ fn reads(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError>
     Err(blame(raw, ["http_reads"; 2], problem.into()).into_conflict())
 }
 
-/// Writes on a non-loopback address require authentication or a list of networks.
+/// Writes on a non-loopback address require authentication or a list of networks. Without those, `http_writes = on` is
+/// an error, whereas `auto` merely refuses the writes.
 fn writes(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError> {
     match settings
         .http
@@ -152,7 +161,8 @@ fn security(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsErr
     Err(blame(raw, [name, required], problem).into_conflict())
 }
 
-/// Client commands share `RUMORD_HTTP` with the agent, and would use TLS for an HTTPS URL.
+/// An HTTPS URL in `http` requires a certificate. Client commands read the same `RUMORD_HTTP` as the agent, and would
+/// otherwise use TLS with a plain server.
 fn scheme(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError> {
     let url = raw
         .last("http")

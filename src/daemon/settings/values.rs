@@ -91,7 +91,7 @@ impl<T: Choice> Text for T {
     }
 }
 
-/// Implements [`Choice`] with the public items of the same names.
+/// Implements [`Choice`] for each enum by forwarding to its own `WORDS` and `from_word`.
 macro_rules! choices {
     ($($choice:ident)+) => {$(
         impl Choice for $choice {
@@ -129,6 +129,7 @@ pub(super) fn log_directives(text: &str) -> Result<String, String> {
             None if directive.contains('[') => directive.to_owned(),
             None => {
                 let level = normalize_word(directive);
+                // `LevelFilter` would also accept a number or an empty string.
                 let numeric = level.bytes().all(|byte| byte.is_ascii_digit());
                 if numeric || level.parse::<LevelFilter>().is_err() {
                     return Err(error());

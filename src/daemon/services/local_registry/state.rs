@@ -1,13 +1,15 @@
-//! The contents of the registry and the rules for changing them. This module does no IO.
+//! The registry of this agent's service instances and health checks, and the rules for changing it. This module does
+//! no IO.
 //!
 //! An edit is tried on a copy of the [`State`]. Copies share all that they have not changed, so copying is cheap, and
-//! the saver and the runners find their work by comparing two copies.
+//! the tasks that save the registry and run its checks find their work by comparing two copies.
 //!
 //! When an instance is registered again, the TTLs in its new definition and its `deregister_after` timers start again.
 //!
 //! The *key* of an instance is its ID in lower case. A *drain* is the maintenance of an instance or the node. An
 //! *external* instance is one that a client registers, but for which the settings define checks. A change is
-//! *published* once it is in the node's metadata, which gossip spreads.
+//! *published* once it is in the node's metadata, which gossip spreads. A *node check* belongs to no instance, and
+//! affects all. A *TTL check* is not run: its service reports to it, and it fails if no report comes in time.
 
 mod authority;
 pub(super) mod changes;
@@ -42,6 +44,7 @@ use crate::member::{
 };
 use crate::store::digest::{self, Sum};
 
+/// A drain appears as a critical check with this ID, or with the next prefix and the ID of its instance.
 pub(super) const NODE_MAINTENANCE: &str = "_node_maintenance";
 pub(super) const SERVICE_MAINTENANCE: &str = "_service_maintenance:";
 /// The budget for the definitions of all checks that are registered over the API.
@@ -81,19 +84,20 @@ pub(crate) struct State {
     /// Copies of the node's tags and maintenance window, for the next start.
     pub(super) tags: TagLayers,
     pub(super) window: Option<Window>,
-    /// The host's boot id, if it has one.
+    /// The host's boot id, if it has one. It is saved, so that the next start can recognize a reboot.
     pub(super) boot: Option<String>,
-    /// The start time of process 1, if it is known.
+    /// The start time of process 1, if it is known. It is saved to recognize a restarted container.
     pub(super) init_started: Option<u64>,
     /// `None` until the agent stops.
     pub(super) departure: Option<Departure>,
-    /// Whether the agent has got a signal to stop, which its services may have got too.
+    /// Whether the agent has got a signal to stop. Its services may have got one too, so the next start restores
+    /// less.
     pub(super) is_terminated: bool,
-    /// Whether the agent is about to stop, and so offers no instance for a lock.
+    /// Whether the agent is about to stop, and so accepts no further `Origin::Leased` instance.
     pub(super) refuses_leases: bool,
-    /// The keys of saved instances that are not gossiped, because they do not fit.
+    /// The keys of saved instances that are not gossiped, because they do not fit in the node's metadata.
     pub(super) withheld: Arc<BTreeSet<String>>,
-    /// The instances in the settings.
+    /// The instances in the settings, for recognizing them when an edit changes their IDs.
     pub(super) configured: Arc<Configured>,
     /// The keys of the instances that are critical while they have no check, because the settings meant them to have
     /// one.
@@ -106,7 +110,8 @@ pub(crate) struct State {
     /// A random key for the digests that clients see. Without it, a digest could confirm a guess at a check's
     /// credentials.
     digest_key: RandomState,
-    /// False if an embedding program can also register instances on the node directly.
+    /// False if an embedding program can also register instances on the node directly. An instance that the registry
+    /// lacks may then exist nevertheless.
     pub(super) has_all_instances: bool,
 }
 
@@ -132,7 +137,7 @@ pub(crate) struct LocalCheck {
     reason: String,
     /// The start of the current state, or the latest registration if that is later.
     since: Instant,
-    /// Changes whenever the check or its instance is registered again.
+    /// Changes whenever the check or its instance is registered again. A failing check then runs again early.
     pub(super) registrations: u64,
     /// The end of the TTL, unless it has passed.
     pub(super) expires: Option<Instant>,
@@ -154,6 +159,7 @@ pub(crate) enum Output {
     Latest,
     /// The latest output without its secrets.
     Masked,
+    /// The first output in the current state, without its secrets. Such a set also omits the withheld instances.
     Gossiped,
 }
 
@@ -166,7 +172,8 @@ impl State {
         }
     }
 
-    /// Adds or replaces an instance. Checks that exist already keep their state, and restart.
+    /// Adds or replaces an instance. Its drain remains, and so do the states of the checks that exist already. With
+    /// `keep_checks`, the checks that `definition` omits remain too.
     pub(super) fn register(
         &mut self,
         definition: &Definition,
@@ -194,14 +201,14 @@ impl State {
                 .get(id)
                 .is_some_and(|other| !other.belongs_to(&key))
         };
-        let mut ids = free_check_ids(definition, has_other_owner)?;
+        let mut defined_ids = free_check_ids(definition, has_other_owner)?;
         for (id, check) in definition.identified_checks() {
             self.insert_check(id, Some(&key), check, origin)?;
         }
-        ids.extend(self.add_external_checks(&key)?);
+        defined_ids.extend(self.add_external_checks(&key)?);
 
         for id in self.checks.ids_of(&key) {
-            if !keep_checks && !ids.contains(&id) {
+            if !keep_checks && !defined_ids.contains(&id) {
                 self.checks.remove(&id);
                 continue;
             }
@@ -238,8 +245,9 @@ impl State {
         Ok(ids)
     }
 
-    /// Whether a client's check from an earlier run can have this ID. It replaces the check of an external
-    /// instance, as it did in that run.
+    /// Whether a client's check from an earlier run may be restored under `id`. The ID must be free, or belong to a
+    /// check that the settings add to an external instance. The client's check replaces that one, as it did in that
+    /// run.
     pub(super) fn may_restore_check(&self, id: &str) -> bool {
         let mut external = self.external_checks.values().flatten();
         self.checks.get(id).is_none_or(|present| {
@@ -282,7 +290,7 @@ impl State {
         changed.any(|(id, old, _)| old.is_none() && id.starts_with(CheckState::PROGRAM_PREFIX))
     }
 
-    /// Refuses growth beyond the budget. The saved state may exceed it already.
+    /// Refuses growth beyond the budget. A restored state may exceed it already, so an edit that adds nothing passes.
     pub(super) fn check_budget(&self, before: &State) -> Result<(), ServiceError> {
         let count = self.checks.registered_bytes();
         if count <= DEFINITIONS_BYTES_MAX || count <= before.checks.registered_bytes() {
@@ -315,9 +323,11 @@ impl State {
         origin: Origin,
     ) -> Result<(), RegistryError> {
         if let Some(service) = service {
+            // This fails if the instance is unknown.
             self.instance_mut(service)?;
         }
 
+        // The check may move to another instance, so both the old and the new owner are published.
         if let Some(old) = self.checks.get(&id) {
             self.unpublished.insert(old.service.clone());
         }
@@ -329,8 +339,9 @@ impl State {
         local.origin = origin;
         if *local.definition != *check {
             if target_digest(&local.definition) != target_digest(check) {
-                // The new target's first result applies regardless of `fall` and `rise`.
-                local.damper = Damper::new(false);
+                // The old status says nothing about the new target, so its first result applies at once.
+                let has_initial_status = false;
+                local.damper = Damper::new(has_initial_status);
             }
             local.definition = Arc::new(check.clone());
         }
@@ -359,6 +370,7 @@ impl State {
         self.unpublished.insert(None);
     }
 
+    /// Returns the instance for a change, and marks it as unpublished.
     pub(super) fn instance_mut(&mut self, id: &str) -> Result<&mut LocalInstance, RegistryError> {
         let key = id.to_ascii_lowercase();
         let found = self.instances.get_mut(&key);
@@ -386,7 +398,7 @@ impl State {
         old: &Definitions,
         new: &Definitions,
     ) -> Result<(), RegistryError> {
-        // An instance that enters or leaves this set may gain or lose its stand-in check.
+        // An instance that enters or leaves this set may gain or lose the critical check from `skipped_check`.
         let changed = &*self.with_skipped_checks ^ &new.with_skipped_checks;
         let changed = changed
             .into_iter()
@@ -411,7 +423,8 @@ impl State {
         let old_services = old.services_by_key();
         let new_services = new.services_by_key();
         for key in old_services.keys() {
-            if !new_services.contains_key(key) && self.refuse_leased(key).is_ok() {
+            let is_leased = self.refuse_leased(key).is_err();
+            if !new_services.contains_key(key) && !is_leased {
                 self.deregister(key);
             }
         }
@@ -425,10 +438,14 @@ impl State {
                     && checks.any(|(id, _)| !self.checks.contains_key(&id))
             });
             if is_missing || old_services.get(&key) != Some(&definition) {
-                self.register(definition, Origin::Settings, true)?;
+                // The checks that clients have added stay. The outdated ones from the settings are gone already.
+                let keep_checks = true;
+                self.register(definition, Origin::Settings, keep_checks)?;
             }
         }
 
+        // The checks that are defined apart from their instance come last. Those of an absent external instance wait
+        // until a client registers it.
         let old_checks = old
             .checks
             .iter()
@@ -463,6 +480,7 @@ impl State {
             for (id, _) in &checks {
                 self.checks.remove(id);
             }
+            // Without a new key, the instance has left the settings, and its drain and checks end.
             moved.extend(new_key.map(|key| Moved {
                 old_key,
                 key,
@@ -489,6 +507,7 @@ impl State {
                     }
                 });
             } else if !self.checks.contains_key(&id) {
+                // A client's check moves as it is, unless the settings have taken its ID.
                 let service = Some(moved.key.clone());
                 self.checks.insert(id, LocalCheck { service, ..old });
             }
@@ -598,11 +617,13 @@ impl Definitions {
     /// Checks that the definitions are consistent and fit in a member's metadata along with `tags`.
     pub(crate) fn validate(&self, tags: &Tags) -> Result<(), RegistryError> {
         let mut state = State::default();
-        // With placeholders, an invalid check fails here instead of failing a client's registration.
+        // The checks of an external instance are added only once it exists. A placeholder for each makes an invalid
+        // check fail here, instead of failing a client's registration.
         for id in self.external.keys() {
             let mut placeholder = ServiceInstance::new("external", 1);
             placeholder.id.clone_from(id);
-            state.register(&placeholder.into(), Origin::Transient, true)?;
+            let keep_checks = true;
+            state.register(&placeholder.into(), Origin::Transient, keep_checks)?;
         }
 
         state.configure(&Definitions::default(), self)?;
@@ -627,7 +648,7 @@ impl LocalCheck {
         }
     }
 
-    /// Restarts the time until deregistration, and tells the scheduler.
+    /// Counts a new registration, which restarts the time until deregistration.
     fn restart(&mut self) {
         self.since = Instant::now();
         self.registrations += 1;
@@ -659,7 +680,8 @@ impl LocalCheck {
     /// not report in between.
     pub(super) fn resume(&mut self, id: &str, status: Health, output: String) {
         self.expires = expiry(&self.definition);
-        self.damper = Damper::new(true);
+        let has_initial_status = true;
+        self.damper = Damper::new(has_initial_status);
         self.set(id, status, output);
     }
 
@@ -667,7 +689,8 @@ impl LocalCheck {
     pub(super) fn await_first_result(&mut self) {
         if !self.is_ttl() {
             self.status = Health::Critical;
-            self.damper = Damper::new(false);
+            let has_initial_status = false;
+            self.damper = Damper::new(has_initial_status);
         }
     }
 

@@ -1,4 +1,7 @@
 //! Settings for the agent's identity, listeners, metadata and logging.
+//!
+//! In each `Key`, `set` parses a value into the settings. `default` formats the value that a profile presets, or
+//! returns `None` if there is no fixed default. `put` parses text by the type of the field that it is given.
 
 use std::num::NonZeroU16;
 use std::time::Duration;
@@ -37,7 +40,7 @@ pub(super) static KEYS: &[Key] = &[
         kind: Kind::OutsideFiles,
         example: "/etc/rumord/rumord.toml",
         default: |_| None,
-        // The files are read before any key is applied, so only the value is checked here.
+        // The files are read before any key is applied, so the path is only validated here, and then discarded.
         set: |_, text| put(&mut std::path::PathBuf::new(), text),
     },
     Key {
@@ -60,6 +63,7 @@ pub(super) static KEYS: &[Key] = &[
         example: "default",
         default: |settings| Some(settings.cluster.clone()),
         set: |settings, text| {
+            // A cluster name follows the rules for member names.
             settings.cluster = NodeName::read(text)?.to_string();
             Ok(())
         },
@@ -243,6 +247,7 @@ pub(super) static KEYS: &[Key] = &[
         example: "127.0.0.1:7481",
         default: |settings| Some(settings.http.to_string()),
         set: |settings, text| {
+            // Interfaces and host names are resolved later, so that checking a file makes no lookups.
             settings.http = addresses::HTTP.literal(text)?;
             Ok(())
         },
@@ -537,6 +542,7 @@ pub(super) static KEYS: &[Key] = &[
     },
 ];
 
+/// Parses the setting `ephemeral`. `None` stands for `off`.
 fn ephemeral_retention(text: &str) -> Result<Option<Duration>, String> {
     if value::normalize_word(text) == "off" {
         return Ok(None);

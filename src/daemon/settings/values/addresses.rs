@@ -1,4 +1,5 @@
-//! The address settings, which all use the syntax of [`AddressSpec`].
+//! The address settings, which all use the syntax of [`AddressSpec`]: an IP address, interface, network or host name,
+//! with an optional port.
 //!
 //! In `http` and `dns`, an address that ends in `?` is *optional*: the host may lack it when the agent starts. All
 //! others are *required*.
@@ -21,6 +22,7 @@ const LISTENERS_MAX: usize = 16;
 
 /// A server that has any number of addresses.
 pub(crate) struct Listener {
+    /// The name of its setting.
     pub(crate) key: &'static str,
     default_port: u16,
     /// URL schemes to accept. Client commands read a URL from `RUMORD_HTTP` too.
@@ -58,6 +60,7 @@ impl Listener {
         Ok(ListenAddresses { required, optional })
     }
 
+    /// Parses `text`, and resolves all required addresses, or fails. The optional ones stay unresolved.
     pub(crate) fn resolve(&self, text: &str) -> Result<ListenAddresses, String> {
         let resolve = |spec: &AddressSpec| {
             let address = spec.listen_address(self.default_port);
@@ -91,6 +94,7 @@ impl Listener {
         Err(invalid("address", text, expected))
     }
 
+    /// Parses one address. `None` stands for `off`.
     fn parse(&self, text: &str) -> Result<Option<AddressSpec>, String> {
         let address = match text.split_once("://") {
             Some((scheme, rest)) if self.schemes.contains(&scheme.to_lowercase().as_str()) => {
@@ -98,9 +102,11 @@ impl Listener {
             }
             _ => text,
         };
+        // `localhost:PORT` is treated like a bare port.
         let port = address.trim_prefix("localhost:");
         match (normalize_word(address).as_str(), port.parse()) {
             ("off", _) => Ok(None),
+            // `on` would otherwise pass as the name of a host or an interface.
             ("on", _) => Err(invalid("address", text, "ADDR[:PORT] or off")),
             // A bare port means loopback, because changing only the port must not expose the server to the network.
             (_, Ok(port)) => Ok(Some(SocketAddr::from(([127, 0, 0, 1], port)).into())),
@@ -138,7 +144,8 @@ pub(crate) fn http_listen_address(text: &str) -> Result<SocketAddr, String> {
     }
 }
 
-/// The first address if `text` is a valid value of `http`, and otherwise all of `text`.
+/// The address at which a client command reaches the agent. That is the first one if `text` is a valid value of `http`,
+/// and otherwise all of `text`.
 pub(crate) fn client_address(text: &str) -> &str {
     match items(text).next() {
         Some(first) if HTTP.parse_all(text).is_ok() => first.trim_end_matches(OPTIONAL),
@@ -188,7 +195,8 @@ pub(crate) fn set_advertise(config: &mut AgentConfig, text: &str) -> Result<(), 
     Ok(())
 }
 
-/// Adds name servers that are separated by commas. A host name would need a name server itself.
+/// Adds name servers that are separated by commas. Host names other than `localhost` are refused, because resolving
+/// them would need a name server.
 pub(crate) fn add_recursors(config: &mut AgentConfig, text: &str) -> Result<(), String> {
     for item in text.split(',').map(str::trim) {
         let spec = item.replacen("localhost", "127.0.0.1", 1).parse().ok();
@@ -243,7 +251,7 @@ fn join_address(text: &str) -> Result<String, String> {
             "no port, because the SRV records supply it",
         )),
         _ if text.contains('/') => Err(invalid("address", text, "one host, not a network")),
-        // A wildcard such as `:7480` cannot be dialled, so it is replaced by an address of this host.
+        // A wildcard such as `:7480` cannot be dialled, so it is replaced by the loopback address.
         _ if is_wildcard(&spec) => spec
             .authority(DEFAULT_GOSSIP_PORT)
             .map_err(|error| describe(text, &error)),
@@ -251,6 +259,7 @@ fn join_address(text: &str) -> Result<String, String> {
     }
 }
 
+/// Whether `spec` means all addresses of this host without naming an IP address, as `*` and `:7480` do.
 fn is_wildcard(spec: &AddressSpec) -> bool {
     spec.port().map_or_else(
         || spec.to_string() == "*",

@@ -65,16 +65,19 @@ impl Clients {
 
 /// Whether replies to `ip` stay on this host. Connecting a UDP socket only consults the routing table.
 ///
-/// The list of interfaces is too slow to read for each query. It also has link-local and duplicate
-/// addresses, which another host may be using.
+/// The list of interfaces is not used, because it is too slow to read for each query. It also has link-local and
+/// duplicate addresses, which another host may be using.
 fn is_routed_to_this_host(ip: IpAddr) -> bool {
-    // For IPv4, connecting from a foreign source fails, even with `ip_nonlocal_bind`. For IPv6 it succeeds, so the
-    // kernel chooses the source instead. It takes the destination if that is its own address (RFC 6724).
+    // The test is whether a socket that is connected to `ip` can have `ip` as its source too.
+    // - For IPv4, the socket is bound to `ip`. If that is foreign, connecting fails, even with `ip_nonlocal_bind`.
+    // - For IPv6, that would succeed, so the kernel is left to choose the source. It takes the destination if that is
+    //   its own address (RFC 6724).
     let source = match ip {
         IpAddr::V4(_) => ip,
         IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
     };
     let routed = UdpSocket::bind((source, 0)).and_then(|socket| {
+        // The port is arbitrary, since nothing is sent.
         socket.connect((ip, 1))?;
         socket.local_addr()
     });

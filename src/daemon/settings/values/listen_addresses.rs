@@ -12,8 +12,8 @@ pub(crate) const OPTIONAL: char = '?';
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct ListenAddresses {
     pub(crate) required: Vec<SocketAddr>,
-    /// The addresses that end in [`OPTIONAL`], each with a port. They stay unresolved, so that a reload does not take
-    /// the appearance of one for a change of the settings.
+    /// The addresses that end in [`OPTIONAL`], each with a port. They stay unresolved. Otherwise a reload would see
+    /// changed settings whenever such an interface has come up since the start.
     pub(crate) optional: Vec<AddressSpec>,
 }
 
@@ -48,6 +48,7 @@ impl ListenAddresses {
         self.with(AddressSpec::local_address)
     }
 
+    /// The required addresses, followed by the optional ones for which `resolve` gives an address.
     fn with(
         &self,
         resolve: fn(&AddressSpec) -> Option<SocketAddr>,

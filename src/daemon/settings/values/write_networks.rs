@@ -35,8 +35,8 @@ impl WriteNetworks {
 
     /// The scopes of the smallest network that contains `peer`. Among equal networks, the last counts.
     pub(crate) fn scopes_of(&self, peer: IpAddr) -> Option<&Scopes> {
-        let matching = self.0.iter().filter(|rule| rule.network.contains(peer));
-        let narrowest = matching.max_by_key(|rule| rule.network.narrowness())?;
+        let matching = self.0.iter().filter(|entry| entry.network.contains(peer));
+        let narrowest = matching.max_by_key(|entry| entry.network.narrowness())?;
         Some(&narrowest.scopes)
     }
 }

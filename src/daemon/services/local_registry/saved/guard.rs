@@ -1,12 +1,13 @@
-//! Two fields at the start of `services.json` that reveal damage after a crash.
+//! The *guard*: two fields at the start of `services.json` that reveal damage after a crash.
 //!
 //! ```text
 //! {"checksum":"SHA-256 OF THE TEXT AFTER THE FIRST COMMA","reserve_bytes":131072,...
 //! ```
 //!
-//! A clean stop writes the file without them, so that an operator can edit it, or restore it without the reserve.
-//!
 //! The *reserve* is the file that logs later changes. Its recorded size reveals if it has been cut short.
+//!
+//! A clean stop writes `services.json` without the guard, so that an operator can edit it, or restore it without the
+//! reserve.
 
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -53,10 +54,12 @@ impl Guard {
     /// Adds the fields to a JSON object that has others.
     pub(super) fn add(object: &[u8], reserve_bytes: u64) -> Vec<u8> {
         let size = format!(r#""reserve_bytes":{reserve_bytes},"#);
-        with_checksum(&[size.as_bytes(), &object[1..]].concat())
+        let after_brace = &object[1..];
+        with_checksum(&[size.as_bytes(), after_brace].concat())
     }
 }
 
+/// Builds the whole file from `rest`, the text after its first comma.
 fn with_checksum(rest: &[u8]) -> Vec<u8> {
     let hex = String::from_iter(digest::sum(&[rest]).map(|byte| format!("{byte:02x}")));
     [format!(r#"{{"checksum":"{hex}","#).as_bytes(), rest].concat()

@@ -1,6 +1,7 @@
 //! Reads the two files that releases up to 0.9.0 kept beside `services.json`.
 //!
-//! `services.reports.json` has newer TTL states. `restart.json` has the transient state after an announced restart.
+//! `services.reports.json` has the states of TTL checks that are newer than `services.json`. `restart.json` was written
+//! when the agent announced a restart to its peers. It has the *transient* state, which a leave or a reboot would end.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -47,6 +48,7 @@ struct RestartInstance {
 struct RestartCheck {
     /// `None` for a check from the settings.
     check: Option<Shared<Check>>,
+    /// The digest of what the check has probed. `status` and `output` count only for that target.
     target: Sum,
     service: Option<String>,
     origin: Origin,
@@ -54,6 +56,7 @@ struct RestartCheck {
     output: String,
 }
 
+/// The node's maintenance window.
 #[derive(Deserialize)]
 struct RestartWindow {
     reason: String,
@@ -61,7 +64,7 @@ struct RestartWindow {
 }
 
 /// Adds the files' contents to `saved`, which has been read from a file with this `digest`. `previous` is the
-/// generation of the last run. Returns whether there was anything to add.
+/// generation of the last run, a number that tells the agent's runs apart. Returns whether there was anything to add.
 pub(super) fn merge(
     dir: &Path,
     previous: Option<Generation>,
@@ -72,9 +75,10 @@ pub(super) fn merge(
     // Reports that were written for another version of `services.json` are stale.
     let reports = reports.filter(|file| file.amends == *digest);
     // The file counts only if it is from the last run. A run that did not read it may have left an older one in place.
+    // If either generation is unknown, there is nothing to compare, and the file is accepted.
     let restart = read::<RestartFile>(&dir.join(RESTART_FILE_NAME)).filter(|file| {
-        let last = file.generation.map(Generation);
-        last.is_none() || previous.is_none() || last == previous
+        let of_file = file.generation.map(Generation);
+        of_file.is_none() || previous.is_none() || of_file == previous
     });
     let has_found = reports.is_some() || restart.is_some();
 
@@ -98,7 +102,7 @@ fn read<T: DeserializeOwned>(path: &Path) -> Option<T> {
     match fs::read(path).map(|bytes| serde_json::from_slice(&bytes)) {
         Ok(Ok(contents)) => Some(contents),
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-        // The message of a parse error could quote a check's credentials.
+        // The error is not logged, because the message of a parse error could quote a check's credentials.
         _ => {
             tracing::warn!(path = %path.display(), "cannot read the saved state of services");
             None
@@ -109,7 +113,7 @@ fn read<T: DeserializeOwned>(path: &Path) -> Option<T> {
 impl RestartFile {
     fn into_transient(self) -> Transient {
         let mut transient = Transient::default();
-        // The other origins are restored from `services.json` and the settings.
+        // Instances and checks of other origins are restored from `services.json` and the settings.
         for RestartInstance { instance, origin } in self.instances {
             if origin == Origin::Transient {
                 transient.instances.insert(instance);

@@ -1,4 +1,5 @@
-//! Lets the agent start when the saved state no longer fits in its metadata along with the settings.
+//! Lets the agent start when its tags and services exceed the limits of the metadata that it gossips. They come from
+//! the settings, and from the state that the last run has saved.
 //!
 //! The settings take precedence. Saved instances that do not fit are withheld from the cluster, but
 //! stay in the registry and its file.
@@ -29,6 +30,7 @@ pub(super) fn fit(
     let copy = data_dir.join(FILE_NAME).with_extension("json.oversized");
     write_atomically(&copy, &serde_json::to_vec(saved)?, PRIVATE)?;
     restored.tags = configured.tags.clone();
+    // The maintenance window survives even if all other saved state is dropped.
     configured.window.clone_from(&restored.window);
     let (state, dropped) = if make_room(&mut restored) {
         (restored, "the saved tags")
@@ -52,13 +54,15 @@ fn make_room(state: &mut State) -> bool {
     let instances = state.instances.iter();
     let saved = instances.filter(|(_, local)| local.origin != Origin::Settings);
     let keys: Vec<String> = saved.map(|(key, _)| key.clone()).collect();
-    // A binary search finds the longest prefix of the keys that fits.
+    // A binary search finds the longest prefix of the keys that fits. Each trial overwrites `withheld`, so the result
+    // is assigned afterwards.
     let first_withheld = keys.partition_point(|last_kept| {
         let rest = keys.iter().filter(|key| *key > last_kept);
         state.withheld = Arc::new(rest.cloned().collect());
         fits(state, &tags)
     });
     state.withheld = Arc::new(keys.into_iter().skip(first_withheld).collect());
+    // With all saved instances withheld, the rest may still be too large.
     if !fits(state, &tags) {
         return false;
     }

@@ -4,14 +4,20 @@
 //! digest of services.json (32 bytes) | sequence number (8) | checksum (32) | length (8) | body
 //! ```
 //!
-//! A record amends one version of `services.json`, so a rewrite of that file makes all records obsolete. The file has
-//! two halves. A log begins at the start of one and has consecutive sequence numbers. The next log begins in the
-//! other half, so a torn write leaves all earlier records, and the log with the higher numbers counts.
+//! The body of a record lists changes of the agent's services and tags. They amend one version of `services.json`, the
+//! record's *base*, so a rewrite of that file makes all records obsolete.
 //!
-//! A *seal* tells damage from a write that a power cut has torn. It is an empty record in the place of the next one,
-//! written once all before it is durable, and not synced itself. A broken record with an intact one behind it was
-//! therefore complete once, and has been damaged. Any other broken record is a torn write. A seal also follows each
-//! rewrite of `services.json`, so the latest log is never an obsolete one.
+//! The reserve has two halves. A *log* is a run of records with consecutive sequence numbers from the start of a half.
+//! The next log begins in the other half, so the old one survives if a power cut tears that write. If both logs apply,
+//! the one with the higher numbers counts.
+//!
+//! A broken record is either a torn write, which never became durable, or a durable record that has been damaged. Only
+//! damage is reported. To tell them apart, each durable record is followed by a *seal*: an empty record that is not
+//! synced, and that the next record overwrites. A broken record with an intact one behind it was therefore complete
+//! once, and has been damaged. Any other broken record is a torn write.
+//!
+//! A rewrite of `services.json` also writes a seal, which begins a log for the new base. If `services.json` is damaged
+//! later, its digest is unknown and the latest log is replayed. The seal keeps that from being an obsolete one.
 //!
 //! A copy-on-write filesystem needs free blocks even to overwrite a file, so the reserve does not help there.
 
@@ -27,7 +33,7 @@ const FILE_NAME: &str = "services.reserve";
 const HEADER_BYTES: usize = 80;
 /// The size of a half is a multiple of this, so that the file rarely grows.
 const STEP_BYTES: usize = 64 << 10;
-/// The halves share no block.
+/// The second half begins at a multiple of this, so that the halves share no disk block.
 const BLOCK_BYTES: u64 = 4096;
 /// The body of a seal: an empty list of changes.
 const SEAL: &[u8] = b"[]";
@@ -36,7 +42,8 @@ const SEQUENCE_MAX: u64 = 1 << 48;
 
 pub(super) struct Reserve {
     path: PathBuf,
-    /// The highest sequence number that a record may have.
+    /// The highest sequence number used so far, also by a failed write. The seals that this process writes do not
+    /// count.
     sequence: u64,
     /// The half that has the last durable record: 0 or 1.
     half: u64,
@@ -63,8 +70,8 @@ struct Record<'a> {
 
 impl Reserve {
     /// Opens the reserve, and returns the bodies of the records that amend the `services.json` with the digest `base`.
-    /// Without a `base`, it returns those of the latest log. A file shorter than `expected_bytes` counts as damaged.
-    /// The next record begins a new log.
+    /// `base` is `None` if that file is damaged, and the bodies are then those of the latest log. A reserve shorter
+    /// than `expected_bytes` counts as damaged. The next record begins a new log.
     pub(super) fn open(
         dir: &Path,
         base: Option<&Sum>,
@@ -73,10 +80,11 @@ impl Reserve {
         let path = dir.join(FILE_NAME);
         let bytes = read_private(&path)?.unwrap_or_default();
 
+        // In a file that has been cut short, the second half still begins where it did before.
         let half_bytes = half_of(expected_bytes.max(bytes.len() as u64)) as usize;
         let (first, second) = bytes.split_at(half_bytes.min(bytes.len()));
         let logs = [first, second].map(read_log);
-        let end = |log: &[Record<'_>]| log.last().map_or(0, |record| record.sequence);
+        let last_sequence = |log: &[Record<'_>]| log.last().map_or(0, |record| record.sequence);
         let applies = |log: &[Record<'_>]| {
             log.first()
                 .is_some_and(|record| base.is_none_or(|base| record.base == base))
@@ -84,7 +92,7 @@ impl Reserve {
         let halves = (0..).zip(logs.iter().map(Vec::as_slice));
         let latest = halves
             .filter(|(_, log)| applies(log))
-            .max_by_key(|(_, log)| end(log));
+            .max_by_key(|(_, log)| last_sequence(log));
         // Without a log, the second half counts as the last one used, so the next log begins in the first.
         let (half, log) = latest.unwrap_or((1, &[]));
 
@@ -93,7 +101,7 @@ impl Reserve {
         let records = base.into_iter().flat_map(|base| find_intact(&bytes, base));
         let highest = records.map(|record| record.sequence).max().unwrap_or(0);
         let is_damaged =
-            highest > end(log) || (bytes.len() as u64) < expected_bytes || is_foreign(&bytes);
+            highest > last_sequence(log) || (bytes.len() as u64) < expected_bytes || is_foreign(&bytes);
         if is_damaged {
             report_damage(&path, &bytes);
         }
@@ -102,7 +110,7 @@ impl Reserve {
         let bodies = bodies.filter(|&body| body != SEAL).map(<[u8]>::to_vec);
         let reserve = Reserve {
             path,
-            sequence: logs.iter().map(|log| end(log)).fold(highest, u64::max),
+            sequence: logs.iter().map(|log| last_sequence(log)).fold(highest, u64::max),
             half,
             log_bytes: 0,
             is_damaged,
@@ -116,6 +124,7 @@ impl Reserve {
         metadata.map_or(0, |metadata| metadata.len())
     }
 
+    /// Fails if the reserve in `dir` exists but cannot be read.
     pub(super) fn check(dir: &Path) -> io::Result<()> {
         read_private(&dir.join(FILE_NAME)).map(drop)
     }
@@ -142,7 +151,7 @@ impl Reserve {
             return Ok(());
         }
 
-        // Blocks from `fallocate` can need further space when they are first written.
+        // Zeros are written, because blocks from `fallocate` can need further space when they are first written.
         io::copy(&mut io::repeat(0).take(missing), &mut file)?;
         file.sync_all()?;
         self.path
@@ -179,7 +188,8 @@ impl Reserve {
         drop(self.put(base, self.next_sequence(), SEAL));
     }
 
-    /// The number of the next record. A new log skips one, because it must outrank the seal of the last log.
+    /// The number of the next record. The seal that ends the last log may have `sequence + 1`, and stays in the other
+    /// half. A new log skips that number in order to outrank it.
     fn next_sequence(&self) -> u64 {
         self.sequence + if self.log_bytes == 0 { 2 } else { 1 }
     }
@@ -201,6 +211,7 @@ impl Reserve {
             return Err(io::ErrorKind::StorageFull.into());
         }
 
+        // A new log begins in the other half.
         let half = match self.log_bytes {
             0 => 1 - self.half,
             _ => self.half,

@@ -1,4 +1,5 @@
-//! Assembles the registry at startup.
+//! Assembles the registry of this agent's services, checks and tags at startup, from the settings and from what the
+//! last run has saved.
 
 use std::io;
 use std::path::Path;
@@ -15,11 +16,11 @@ use crate::store::FailureReport;
 #[derive(Clone, Copy)]
 pub(crate) struct DataDir<'a> {
     pub(crate) path: &'a Path,
-    /// The generation of the last run that used the directory.
+    /// The generation of the last run that used the directory. That number tells the agent's runs apart.
     pub(crate) previous: Option<Generation>,
-    /// The host's boot id, if it has one.
+    /// The host's boot id, if it has one. A change reveals a reboot, which ends the state that is not persistent.
     pub(crate) boot: Option<&'a [u8]>,
-    /// The start time of process 1, if it is known.
+    /// The start time of process 1, if it is known. A change reveals a restarted container, whose services have ended.
     pub(crate) init_started: Option<u64>,
 }
 
@@ -27,6 +28,7 @@ pub(crate) struct DataDir<'a> {
 #[derive(Default)]
 pub(crate) struct Restored {
     pub(crate) state: State,
+    /// `None` without a data directory.
     pub(crate) files: Option<Files>,
     pub(crate) failures: FailureReport,
 }
@@ -42,7 +44,7 @@ impl Restored {
         self.state.window.as_ref()?.remainder()
     }
 
-    /// Whether this start completes an announced restart.
+    /// Whether the last run stopped after telling its peers that it would restart.
     pub(crate) fn is_restart(&self) -> bool {
         let files = self.files.as_ref();
         files.is_some_and(|files| files.contents().awaits_restart())
@@ -56,6 +58,7 @@ impl Restored {
         data_dir: Option<DataDir<'_>>,
     ) -> io::Result<(Self, Metadata)> {
         let mut state = State::new(tags.clone());
+        // `configure` applies the differences between two versions of the settings. At startup, the old one is empty.
         state
             .configure(&Definitions::default(), definitions)
             .map_err(io::Error::other)?;
@@ -65,6 +68,7 @@ impl Restored {
             let boot = dir.boot.map(<[u8]>::trim_ascii);
             state.boot = boot.map(|id| String::from_utf8_lossy(id).into_owned());
             state.init_started = dir.init_started;
+            // The state from the settings alone is the fallback if the saved state makes the metadata too large.
             let configured = state.clone();
             let opened = files.insert(Files::open(dir.path, dir.previous)?);
             opened.contents().clone().restore(&mut state);

@@ -4,9 +4,11 @@
 //! answer depends on the current registrations. It is found in the same step as the change, so that no other
 //! registration can come in between.
 //!
-//! Replacing another service's instance, or moving its check, needs the scopes of both services. DNS names need no
-//! check here. `shop-eu.db` could be a service, or the tag `shop-eu` of the service `db`, but the tag takes precedence,
-//! so the scope `services:shop-*` cannot take that name over.
+//! Replacing another service's instance, or moving its check, needs the scopes of both services.
+//!
+//! A registration cannot take over another service's DNS name, so nothing here tests for that. For example, the scope
+//! `services:shop-*` allows a service called `shop-eu.db`, which is also the DNS name of the tag `shop-eu` of the
+//! service `db`. DNS gives precedence to the tag.
 
 use super::{NODE_MAINTENANCE, SERVICE_MAINTENANCE, State};
 use crate::daemon::credentials::scope::{MissingScope, Scope, Scopes};
@@ -22,7 +24,7 @@ impl State {
         self.may_change(scopes, Some(&definition.instance.id))
     }
 
-    /// Covers the instance with the ID `owner`, or else the node checks, which affect all instances.
+    /// Covers the instance with the ID `owner`, or with `None` the node checks, which affect all instances.
     /// An unknown instance is left for the change itself to report.
     pub(crate) fn may_change(&self, scopes: &Scopes, owner: Option<&str>) -> Verdict {
         let Some(id) = owner else {
@@ -34,7 +36,7 @@ impl State {
         }
     }
 
-    /// Covers the maintenance of the instance with the ID `owner`, or else that of the node.
+    /// Covers the maintenance of the instance with the ID `owner`, or with `None` that of the node.
     pub(crate) fn may_set_maintenance(&self, scopes: &Scopes, owner: Option<&str>) -> Verdict {
         match owner {
             Some(_) => self.may_change(scopes, owner),
@@ -57,7 +59,9 @@ impl State {
     pub(crate) fn may_change_check(&self, scopes: &Scopes, id: &str) -> Verdict {
         match (self.checks.get(id), id.strip_prefix(SERVICE_MAINTENANCE)) {
             (Some(check), _) => self.may_change(scopes, check.service.as_deref()),
+            // No such check exists, so there is nothing to protect.
             (None, None) if id != NODE_MAINTENANCE => Ok(()),
+            // The ID names the maintenance of the instance `owner`, or of the node.
             (None, owner) => self.may_set_maintenance(scopes, owner),
         }
     }

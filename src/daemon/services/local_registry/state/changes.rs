@@ -1,5 +1,8 @@
 //! Describes the effect of an edit for the history and the log, by comparing the states before and after it. An edit
 //! that repeats the current state is therefore not reported.
+//!
+//! The state is the registry of this agent's service instances and health checks. The *key* of an instance is its ID in
+//! lower case, and a *drain* is the maintenance of an instance or the node.
 
 use std::sync::Arc;
 
@@ -48,6 +51,7 @@ pub(crate) fn report(old: &State, new: &State, author: &Author) {
 fn report_checks(old: &State, new: &State, author: &Author) {
     let report = |verb, id, check: &LocalCheck| {
         let detail = format!("{verb} check {id}");
+        // A check without an instance belongs to the node.
         let Some(key) = &check.service else {
             return author(None, &detail);
         };
@@ -83,7 +87,8 @@ pub(crate) fn warn_of_lost_checks(old: &State, new: &State, key: &str) {
         return;
     };
 
-    // A TTL check has no target, and its client knows it by its ID.
+    // A check is kept if a new one probes the same target, under whatever ID. A TTL check has no target, so its ID
+    // counts instead.
     let identity = |id: &String, check: &LocalCheck| {
         (
             target_digest(&check.definition),
@@ -94,8 +99,9 @@ pub(crate) fn warn_of_lost_checks(old: &State, new: &State, key: &str) {
     let kept = Vec::from_iter(kept.map(|(id, check)| identity(id, check)));
 
     for (id, check) in old.checks.of(Some(key)) {
-        // A client's check is only updated if its ID remains, and a program that uses the library replaces its TTL
-        // check at every start. A check from the settings counts as dropped even if only its target has changed.
+        // Two replacements are intended, and need no warning: a client's check that keeps its ID, and the TTL check
+        // that a program which uses the library replaces at every start. A check from the settings has no such
+        // exemption, so it counts as dropped even if only its target has changed.
         let is_updated = check.origin != Origin::Settings
             && (new.checks.contains_key(id) || id.starts_with(CheckState::PROGRAM_PREFIX));
         if !is_updated && !kept.contains(&identity(id, check)) {

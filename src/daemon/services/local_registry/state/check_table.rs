@@ -8,9 +8,11 @@ use super::{LocalCheck, Origin};
 #[derive(Clone, Default)]
 pub(crate) struct CheckTable {
     by_id: SharedMap<String, LocalCheck>,
+    /// The key (lower-case ID) of each check's instance, with the check's ID. `None` marks a check of the whole node.
     by_owner: SharedMap<(Option<String>, String), ()>,
+    /// The next time at which each check's TTL expires or it removes its critical instance, with the check's ID.
     by_deadline: SharedMap<(Instant, String), ()>,
-    /// The size of the definitions that were registered over the API.
+    /// The size of the definitions that were registered over the API, which the registry limits.
     registered_bytes: usize,
 }
 
@@ -49,7 +51,7 @@ impl CheckTable {
         self.by_id.iter()
     }
 
-    /// The checks of the instance with the key `owner`, or else the node checks, in the order of their IDs.
+    /// The checks of the instance with the key `owner`, or with `None` the node checks, in the order of their IDs.
     pub(crate) fn of(&self, owner: Option<&str>) -> Vec<(&String, &LocalCheck)> {
         let first = (owner.map(str::to_owned), String::new());
         let keys = self.by_owner.keys_from(&first);
@@ -113,6 +115,7 @@ impl CheckTable {
     }
 }
 
+/// Moves the entry of the check `id` within `index`. `None` stands for no entry.
 fn move_id<T: Ord + Clone>(
     index: &mut SharedMap<(T, String), ()>,
     id: &str,

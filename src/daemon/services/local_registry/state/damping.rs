@@ -9,15 +9,16 @@ use crate::member::Health;
 /// A check is flapping once it has got worse this often within [`FLAP_WINDOW`].
 const FLAP_THRESHOLD: usize = 4;
 const FLAP_WINDOW: Duration = Duration::from_secs(60);
-/// The time for which a flapping check must keep succeeding before it recovers. It doubles with each further failure,
-/// up to 32 s, so that an instance that has become stable is back in traffic soon.
+/// The time for which a flapping check must keep succeeding before it recovers. It doubles with each further failure.
+/// The doubling stops at 32 s, so that an instance that has become stable is back in traffic soon.
 const HOLD_MIN: Duration = Duration::from_secs(2);
 const HOLD_DOUBLINGS_MAX: usize = 4;
 
 /// The recent results of one check.
 #[derive(Clone)]
 pub(super) struct Damper {
-    /// Whether the current state comes from a result or from the definition, and is not a default.
+    /// False while the state is a mere default, which the next result replaces at once. A result establishes the
+    /// state, and so does an explicit initial status.
     is_established: bool,
     streak: Option<Streak>,
     /// The recent times at which the state got worse.

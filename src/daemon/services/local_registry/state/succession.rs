@@ -3,9 +3,10 @@
 //! An instance whose settings give no ID gets a *default ID*: the service's name for the first instance, and
 //! `NAME-PORT` for the others. Such an ID can pass to another instance when a service is added, deleted or moved in the
 //! file. Drains, the states of checks, and the checks that clients have added must follow the instance instead of the
-//! ID.
+//! ID. For example, `web` on the ports 80 and 81 has the IDs `web` and `web-81`. If the first is deleted, the second
+//! gets the ID `web`, and must not inherit the drain of the first.
 //!
-//! The *key* of an instance is its ID in lower case.
+//! The *key* of an instance is its ID in lower case. A *drain* is its maintenance, which keeps it out of traffic.
 
 use std::collections::BTreeMap;
 
@@ -52,6 +53,7 @@ impl Configured {
         let entries = services.map(|(key, service)| {
             let name = service.instance.name.to_ascii_lowercase();
             let identity = Identity {
+                // `numbered` has the IDs of the form `NAME-PORT` that the agent has chosen.
                 has_default_id: key == name || definitions.numbered.contains(&key),
                 name,
                 port: service.instance.port,
