@@ -2,8 +2,8 @@
 //!
 //! Start with [`Node`] and the [tutorial](crate).
 
-// Each module imports only those before it: error, clock, net, crypto, discovery, snapshot, events,
-// queries, options, driver, api.
+// Each module imports only those before it: error, clock, net, crypto, seeds, snapshot, events,
+// queries, options, last_run, driver, api.
 mod api;
 mod clock;
 mod crypto;

@@ -1,4 +1,7 @@
 //! User events and their identifiers.
+//!
+//! The member that publishes an event is its *origin*. A *generation* numbers the runs of a member, so the sequence
+//! numbers of a new generation can start over.
 
 pub(super) mod event_range;
 
@@ -54,7 +57,7 @@ pub struct EventRef {
 }
 
 /// A digest of a client's idempotency key. It is the same on every node for a given cluster,
-/// principal and key.
+/// authenticated client and key.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct EventKey(pub [u8; 16]);
 
@@ -89,11 +92,12 @@ impl fmt::Display for Uid {
                 delivery,
                 sequence,
             } => {
-                let mark = match delivery {
+                // The two guarantees count separately, so the text must tell their numbers apart.
+                let prefix = match delivery {
                     Delivery::AtLeastOnce => "",
                     Delivery::AtMostOnce => "m",
                 };
-                write!(f, "{origin}/{generation}/{mark}{sequence}")
+                write!(f, "{origin}/{generation}/{prefix}{sequence}")
             }
         }
     }
@@ -129,8 +133,11 @@ pub enum KeyContest {
 }
 
 impl KeyContest {
-    /// Judges `event`, and lowers `earliest`, the best precedence seen for its key. A duplicate lowers it too, or the
-    /// winner would depend on the order of arrival.
+    /// Judges `event`, and lowers `earliest`, the best precedence seen for its key. `is_duplicate` says that `event`
+    /// has the winner's content.
+    ///
+    /// A duplicate lowers `earliest` too, or the winner would depend on the order of arrival. If content A was
+    /// published at times 1 and 3, and B at 2, then A must also win when they arrive in the order 3, 1, 2.
     pub fn judge(earliest: &mut Precedence, event: &UserEvent, is_duplicate: bool) -> Self {
         let before = *earliest;
         *earliest = before.min(event.precedence());
@@ -248,11 +255,12 @@ impl UserEvent {
     /// Whether this event legitimately reuses an idempotency key that has expired, although this node still holds the
     /// key. `held` belongs to the earlier event, which the node logged `age` ago by its wall clock.
     pub(crate) fn reuses_expired_key(&self, held: &Precedence, age: std::time::Duration) -> bool {
-        /// A key's retention, less an hour for the skew of clocks and the time in transit.
+        /// A key's retention of 24 hours, less an hour for the skew of clocks and the time in transit.
         const REUSE_MS: u64 = 23 * 3600 * 1000;
-        // Nodes forget a key at different times, because their downtime does not count, so the timestamps of the two
-        // events decide. Those can be wrong, and need a second sign: both events are from one origin, which must have
-        // forgotten the key, or this node has itself held it for that long.
+        // A node's downtime does not count towards the retention, so nodes forget a key at different times. The
+        // timestamps of the two events, which are the same everywhere, therefore decide. A wrong clock can put them far
+        // apart, so one more sign is needed. Either both have the same origin, which accepts a key again only after
+        // forgetting it, or this node has itself held the key for that long.
         self.unix_ms.saturating_sub(held.unix_ms) >= REUSE_MS
             && (self.origin.hash() == held.origin || age.as_millis() >= u128::from(REUSE_MS))
     }

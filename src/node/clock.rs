@@ -8,7 +8,7 @@ use crate::system::clock::uptime;
 use crate::time::Instant;
 
 /// The first reading of a virtual clock. It leaves room for earlier instants.
-const UPTIME: Duration = Duration::from_hours(24);
+const VIRTUAL_UPTIME: Duration = Duration::from_hours(24);
 /// The Unix time at which virtual time begins: 2040-01-01.
 const VIRTUAL_EPOCH: Duration = Duration::from_secs(2_208_988_800);
 
@@ -16,7 +16,7 @@ const VIRTUAL_EPOCH: Duration = Duration::from_secs(2_208_988_800);
 #[derive(Clone, Copy, Debug)]
 pub(super) enum TimeSource {
     System,
-    /// Tokio's clock, counted from this instant.
+    /// Tokio's clock, counted from this instant. A test can pause it and let it jump ahead.
     Virtual(tokio::time::Instant),
 }
 
@@ -24,7 +24,7 @@ impl TimeSource {
     fn monotonic(self) -> Instant {
         match self {
             TimeSource::System => Instant::ORIGIN + uptime(),
-            TimeSource::Virtual(start) => Instant::ORIGIN + UPTIME + start.elapsed(),
+            TimeSource::Virtual(start) => Instant::ORIGIN + VIRTUAL_UPTIME + start.elapsed(),
         }
     }
 
@@ -67,7 +67,7 @@ pub(super) enum WallClock {
     Stepped,
 }
 
-/// Smaller differences are attributed to NTP slewing.
+/// The smallest change of the offset between the clocks that counts as a step. Less is attributed to NTP slewing.
 const STEP_MIN: Duration = Duration::from_secs(1);
 
 impl Clock {

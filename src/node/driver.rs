@@ -1,7 +1,8 @@
 //! The event loop: one task that owns the core and feeds it.
 //!
-//! The core does no I/O. Each turn of [`Driver::serve`] fires the timers that are due, *flushes* the
-//! core's output to the network and the store, waits, and passes what has arrived to the core.
+//! The *core* is the protocol's state machine, `protocol::Node`, which does no I/O. Each turn of [`Driver::serve`]
+//! fires the timers that are due, *flushes* the core's output to the network and the store, waits, and passes what has
+//! arrived to the core.
 //!
 //! Other tasks hold handles. These read a snapshot without blocking, and send requests through a channel.
 //!
@@ -20,6 +21,7 @@
 //! In the agent, the driver has its own thread, runtime and resolver. It must not wait for other work:
 //! it queues its output, and a lock that it shares is held only for a short update in memory. It waits
 //! for the disk in two cases: up to 250 ms for a changed keyring, and up to 5 s for a raised generation.
+//! A *generation* numbers the runs of a member. A running node may have to raise its own, as when it was forgotten.
 
 mod core;
 pub(super) mod events;
@@ -66,15 +68,15 @@ use transport::Transport;
 /// Maximum datagrams per wake-up. A flood cannot starve the timers, yet after a stall the queued
 /// acks are read before probes time out.
 const RECEIVE_BATCH_MAX: usize = 1024;
-/// Maximum time for which replies wait for the rest of that batch. A busy host can take seconds
-/// over the backlog of a pause, and silence meanwhile would count against the pause tolerance.
+/// Maximum time for which replies wait for the rest of that batch. A busy host can take seconds to read what has
+/// queued up during a pause. If it sent nothing meanwhile, the pause would look that much longer to its peers.
 const REPLY_DELAY_MAX: Duration = Duration::from_millis(20);
 /// Maximum TCP inputs per wake-up, so that they cannot starve the datagrams and the timers.
 const STREAM_BATCH_MAX: usize = 32;
 /// Maximum time for the TCP inputs of one wake-up. Merging a large table takes seconds, during which probes must be
 /// answered and the table's connection must be read.
 const STREAM_BATCH_TIME: Duration = Duration::from_millis(100);
-/// Maximum store confirmations per wake-up, for the same reason.
+/// Maximum store confirmations per wake-up, so that they cannot starve the other inputs either.
 const DURABLE_BATCH_MAX: usize = 64;
 /// Interval of the work that no input prompts, such as checking for a step of the wall clock.
 const HOUSEKEEPING_PERIOD: Duration = Duration::from_secs(5);
@@ -95,6 +97,7 @@ pub(super) struct Parts {
     pub(super) core: Node,
     pub(super) clock: Clock,
     pub(super) transport: Transport,
+    /// The IP versions that the sockets can reach.
     pub(super) family: Family,
     pub(super) advertised: Advertised,
     pub(super) publisher: Publisher,
@@ -111,6 +114,7 @@ pub(super) struct Driver {
     housekeeping_at: Instant,
     /// Dropped before `publisher`, whose end tells the handles that the sockets are closed.
     transport: Transport,
+    /// The address that this node tells its peers.
     advertised: Advertised,
     joins: Joins,
     publisher: Publisher,
@@ -131,8 +135,8 @@ pub(super) struct Driver {
     /// Whether a leave has begun. The leave waits only for earlier changes of the metadata to spread, so later ones are
     /// refused.
     is_metadata_final: bool,
-    /// Set when the node finds that its machine was reverted to a snapshot, and has reused sequence numbers. It holds
-    /// the new numbers of those events until they are persisted with the raised generation.
+    /// Set when the node finds that its virtual machine was reverted to an earlier state, so that its latest events
+    /// have reused sequence numbers. It holds their new numbers until they are persisted with the raised generation.
     renumbering: Option<Renumbering>,
     /// Whether the store knows that a member has accepted this run's generation.
     is_acceptance_recorded: bool,
@@ -150,6 +154,7 @@ impl Driver {
             conditions: ConditionLog::default(),
             transport: parts.transport,
             advertised: parts.advertised,
+            // A join command is a program that supplies more join addresses later.
             joins: Joins::new(options.join, parts.family, options.host)
                 .incomplete(options.join_command.is_some()),
             publisher: parts.publisher,
@@ -246,6 +251,7 @@ impl Driver {
 
         // Names in the join list are resolved again and again, because their records may change.
         if self.joins.next_renewal().is_some_and(|at| now >= at) {
+            // A node without peers resolves them again sooner.
             let joined = if self.publisher.slot().load().has_peers() {
                 Joined::Yes
             } else {
@@ -257,8 +263,8 @@ impl Driver {
             let snapshot = self.publisher.slot().load_full();
             self.conditions.review_loopback(&snapshot, &seeds);
 
-            // `execute` would read the clock again. The call below would then pass the core an earlier time than this
-            // one did.
+            // `execute` would read a later time than `now`. The deadline below, which passes `now`, would then make the
+            // core's time go backwards.
             self.execute_at(now, Input::SeedsResolved(&seeds));
         }
 
@@ -408,7 +414,8 @@ impl Driver {
         }
 
         self.events.count_backlog(self.core.node());
-        // A departure waits for the events that the store is still writing, so the core needs their latest number.
+        // The backlog closes when a leave or restart begins. That waits for the events that the store is still writing,
+        // so the core must be told how many remain.
         if self.events.backlog().is_closed() {
             self.expect_last_events();
         }
@@ -447,13 +454,15 @@ impl Driver {
     fn on_durable(&mut self, durable: Durable) {
         match durable {
             Durable::Own(events) => {
-                let (events, permits): (Vec<_>, Vec<_>) = events.into_iter().unzip();
+                let (events, slots): (Vec<_>, Vec<_>) = events.into_iter().unzip();
                 self.execute(Command::Publish { events: &events });
-                // The backlog would briefly admit too many events if the slots were released first.
+                // The backlog limits the events that await delivery. Each has held a slot in it so far, and now counts
+                // as the core's. Releasing the slots before the recount would briefly admit too many new events.
                 self.events.count_backlog(self.core.node());
-                drop(permits);
+                drop(slots);
             }
             Durable::Received(events) => {
+                // The store refuses an event whose idempotency key belongs to another.
                 let rejected = self.events.take_rejected(self.core.node());
                 if !rejected.is_empty() {
                     self.execute(Input::EventsRejected(&rejected));

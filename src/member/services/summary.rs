@@ -1,6 +1,9 @@
 //! Answers questions about a member's services without decoding its instances.
 //!
 //! Lists of members ask them of every member, and decoding takes several allocations per instance.
+//!
+//! A member gossips its services in one of two forms. If each has only a name, a port and tags, they are listed in
+//! `Metadata::services`. Otherwise two reserved tags, the *service attributes*, encode the instances and their checks.
 
 use std::borrow::Cow;
 
@@ -11,13 +14,14 @@ use crate::member::metadata::tags::split_tag;
 use crate::member::{Attribute, Health, Metadata, Service, ServiceInstance, TagMap};
 
 impl Metadata {
-    /// For each service, the first instance that has a port on the member's address and no critical check. The result
-    /// is sorted by name, and omits the tags whose keys the wire format does not allow.
+    /// For each service, the first instance that has a port on the member's address and no critical check, sorted by
+    /// name. A `Service` has no address of its own, and cannot hold tags whose keys the wire format does not allow.
     pub(crate) fn service_summary(&self) -> Cow<'_, [Service]> {
         let ip = self.address.ip();
         let summary = with_serving(&self.tags, |mut instances| {
             instances.retain(|instance| {
-                instance.port != 0 && ServiceInstance::ip_of(instance.address, ip) == Some(ip)
+                let has_port = instance.port != 0;
+                has_port && ServiceInstance::ip_of(instance.address, ip) == Some(ip)
             });
             instances.sort_by(|a, b| compare_folded(a.name, b.name));
             instances.dedup_by(|a, b| a.name.eq_ignore_ascii_case(b.name));
@@ -40,7 +44,8 @@ pub(crate) fn serves(tags: &impl TagMap, services: &[Service], name: &str) -> bo
     let has_instance =
         |instances: Vec<InstanceRef<'_>>| instances.iter().any(|instance| is_named(instance.name));
 
-    // `services` is tried first. In a follower's table it holds the summary, which saves decompressing the definitions.
+    // `services` is tried first, which may save decompressing the attributes. A follower, which is a program that
+    // mirrors an agent's table, keeps each member's summary there.
     services
         .iter()
         .any(|service| is_named(service.name.as_str()))
@@ -62,6 +67,7 @@ fn with_serving<T>(tags: &impl TagMap, read: impl FnOnce(Vec<InstanceRef<'_>>) -
         }
     }
 
+    // The checks of the node itself follow the instances, and apply to all of them.
     let node_checks = reader.checks()?;
     if is_critical(node_checks.states) {
         serving.clear();

@@ -31,11 +31,12 @@ use crate::wire::SealingMode;
 pub struct Builder {
     /// `None` stands for the host name.
     pub(super) name: Option<String>,
+    /// The name and port of each service that needs nothing more.
     services: Vec<(String, u16)>,
     instances: Vec<ServiceInstance>,
     keys: Vec<Key>,
     identity: Option<(Generation, NodeId)>,
-    /// The settings that need no further work.
+    /// All other settings. `prepare` validates the fields above and merges them into these.
     pub(super) options: NodeConfig,
 }
 
@@ -302,7 +303,9 @@ fn encode_instances(
 
     instances.extend(services.iter().map(ServiceInstance::from));
     let given = instances.len();
-    let set = ServiceSet::new(instances, Vec::new());
+    let node_checks = Vec::new();
+    // The set keeps only one instance per ID, ignoring case.
+    let set = ServiceSet::new(instances, node_checks);
     if set.instances().len() < given {
         let message = "two service instances have the same ID; give each its own with `with_id`";
         return Err(StartError::Instances(message.into()));
@@ -323,6 +326,7 @@ fn service_name(name: String) -> Result<NodeName, StartError> {
     })
 }
 
+/// Fails if there are more `keys` than a keyring can hold.
 fn keyring_of(keys: &[Key]) -> Result<Arc<Keyring>, StartError> {
     let ring = Keyring::of_file(keys).map(Arc::new);
     ring.ok_or(StartError::Keys { given: keys.len() })

@@ -37,14 +37,14 @@ impl Node {
         loop {
             let length = AGREEMENT_ROUND;
             let mut converged = self.await_agreement(length, AGREEMENT_PAUSE).await?;
-            // The tables of a busy cluster may never all be equal at once. The checkpoint ends the wait in that case,
-            // once every member has caught up with the snapshot at `index`.
+            // The tables of a busy cluster may never all be equal at once. So the wait also ends at a *checkpoint*:
+            // when every member has confirmed that it has caught up with the snapshot at `index`.
             tokio::select! {
                 biased;
                 agreed = agreed(&mut converged) => agreed?,
                 outcome = self.await_checkpoint(index, length) => match outcome? {
                     Ok(()) => return Ok(self.snapshot()),
-                    Err(_) => continue,
+                    Err(_laggards) => continue,
                 }
             }
 
@@ -53,7 +53,8 @@ impl Node {
                 return Ok(snapshot);
             }
 
-            // The table has changed again since.
+            // The table has changed again since `converged` was set. Wait for that flag to follow, or the loop would
+            // spin on its outdated value.
             converged.changed().await.map_err(|_| Stopped)?;
         }
     }

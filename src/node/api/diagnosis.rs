@@ -80,7 +80,8 @@ impl Node {
         self.call(|driver| driver.core().round_trip_max()).await
     }
 
-    /// The silence that this node allows `name` before it suspects that member.
+    /// The silence that this node allows `name` before it suspects that member. `None` unless the member is alive or
+    /// suspect.
     pub(crate) async fn allowance(
         &self,
         name: NodeName,

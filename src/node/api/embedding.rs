@@ -81,13 +81,14 @@ impl Node {
     /// [`Stopped`] when the node has stopped, or stops.
     pub async fn wait_for(&self, count: usize) -> Result<Arc<Snapshot>, Stopped> {
         self.wait_until(|snapshot| {
+            // This holds once the node has joined, and is no longer looking for its cluster's members.
             let has_joined = snapshot.knows_owners();
-            let counts = |member: &&MemberView| {
+            let is_counted = |member: &&MemberView| {
                 member.status == Status::Alive
                     && member.metadata.is_some()
                     && (member.local || has_joined)
             };
-            snapshot.members.iter().filter(counts).count() >= count
+            snapshot.members.iter().filter(is_counted).count() >= count
         })
         .await
     }

@@ -48,8 +48,9 @@ impl Node {
             return Err(EventError::LargePayload(draft.payload.len()).into());
         }
 
-        // Without a store, an earlier process that started in the same second had the same generation. Peers would take
-        // this one's events for duplicates of that one's.
+        // Peers identify an event by its origin, the origin's generation and a sequence number. Without a persistent
+        // store, the generation is the second in which the process started, so a quick restart can repeat it. No
+        // process publishes during that second, or peers would drop its successor's events as duplicates.
         self.first_second.over().await;
         if self.requests.is_closed() {
             return Err(Stopped.into());
@@ -58,12 +59,14 @@ impl Node {
             return Err(PublishError::NotReady);
         }
 
+        // The backlog limits the events that await delivery. It closes when the node begins to leave or restart.
         let place = match self.backlog.enter(draft.payload.len()) {
             Some(place) => place,
             None if self.backlog.is_closed() => return Err(PublishError::NotReady),
             None => return Err(PublishError::Full),
         };
 
+        // The store replies once it has the event. The driver then sends it to the members.
         let (reply, answer) = oneshot::channel();
         self.store.accept(Offer {
             draft,

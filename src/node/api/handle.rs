@@ -1,4 +1,7 @@
 //! The handle to a running node.
+//!
+//! The node itself is one task, the `Driver`. A handle reads the immutable snapshots that the driver publishes, and
+//! sends it closures to run.
 
 use std::sync::{Arc, Weak};
 
@@ -125,6 +128,7 @@ pub struct Node {
     pub(crate) interests: Interests,
     /// The runtime of the node's task.
     pub(super) runtime: tokio::runtime::Handle,
+    /// The hash rings of recent selections.
     pub(super) rings: RingCache,
     /// The members that are known to encrypt with the current primary key.
     pub(super) primary_users: Arc<std::sync::Mutex<super::keys::PrimaryUsers>>,
@@ -136,6 +140,7 @@ pub struct Node {
     pub(super) published: watch::Receiver<Option<StopCause>>,
     pub(super) converged: watch::Receiver<bool>,
     pub(super) coordinates: watch::Receiver<Coordinates>,
+    /// The program's handlers of queries. The driver owns them, so they end with it.
     pub(super) responders: Weak<Responders>,
     pub(super) requests: Requests,
     pub(super) events: EventLog,
@@ -225,11 +230,13 @@ impl Node {
         self.published.borrow().clone()
     }
 
-    /// Like [`leave`](Self::leave), without the announcement. Members list this one as dead.
+    /// Waits until members have this node's events, as [`leave`](Self::leave) does, but announces no leave. Members
+    /// list this one as dead.
     pub(crate) async fn hand_over_and_stop(&self) -> Result<LeaveReport, Stopped> {
         self.depart(Driver::hand_over).await
     }
 
+    /// Has the driver `begin` one of the orderly shutdowns, and waits until the node has stopped.
     async fn depart(
         &self,
         begin: fn(&mut Driver, oneshot::Sender<LeaveReport>),
@@ -275,8 +282,8 @@ impl Node {
         result.await.map_err(|_| Stopped)
     }
 
-    /// Like [`call`](Self::call), after all earlier writers of tags. With a `turn`, later writers then wait for this
-    /// caller's write.
+    /// Like [`call`](Self::call), after all earlier writers of tags. A caller that reads the tags in order to change
+    /// them passes a `turn`, which makes later writers wait for that change, for a limited time.
     pub(super) async fn call_for_tags<T: Send + 'static>(
         &self,
         action: impl FnOnce(&mut Driver) -> T + Send + Sync + 'static,

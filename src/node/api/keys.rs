@@ -4,17 +4,21 @@
 //! Each node starts with the keys of its own file. The first change turns that node's keyring into a replicated one,
 //! which replaces the file's keys on every member that it reaches. That has three consequences.
 //!
-//! First, a node with a wrong key could take over the cluster by installing the cluster's key: its keyring would then
-//! reach the peers that have rejected it so far, and they would adopt its primary key. They cannot guard against that,
-//! because a host that joins in the middle of a rotation receives the same kind of keyring, and must adopt it. So the
-//! installing node refuses, unless its side is clearly the cluster: it has more members, and none of those peers is at
-//! one of its join addresses.
+//! First, a node with a wrong key could take over the cluster. Say that the cluster uses key A, and a node that was
+//! started with B installs A. It can now talk to the cluster, so its replicated keyring spreads, and B becomes primary
+//! everywhere. The receivers cannot guard against that, because a host that joins in the middle of a rotation receives
+//! the same kind of keyring, and must adopt it. So the installing node refuses if it has rejected peers that use A,
+//! unless its own side is clearly the cluster: its members outnumber those peers, and none of those peers is at one of
+//! its join addresses.
 //!
 //! Second, the first change spreads this node's whole key file. It is therefore refused if a member lacks one of those
 //! keys, which may be wrong or retired.
 //!
 //! Third, an edited key file matters only until the first change. Until then a node may reload it, under the same
 //! checks.
+//!
+//! The checks read a `KeyringReport`, which is the result of asking all alive members for their keys. Its `ring` is
+//! this node's keyring, `held` has the answers, including this node's own, and `silent` names those that gave none.
 
 mod absent;
 
@@ -212,26 +216,30 @@ impl Node {
             KeyringChange::Remove(_) | KeyringChange::Use(_) => {}
         }
 
-        let changed = self.call(move |driver| driver.change_keyring(&change));
-        if changed.await?.ok_or(KeysError::Unsealed)?? {
+        let outcome = self.call(move |driver| driver.change_keyring(&change));
+        let has_changed = outcome.await?.ok_or(KeysError::Unsealed)??;
+        if has_changed {
             self.keys().await
         } else {
             Ok(before)
         }
     }
 
+    /// Fails if removing `key` could lock out a member that is not running.
     fn check_absent_members(&self, key: KeyId, ring: &Keyring) -> Result<(), KeysError> {
         let members = locked(&self.primary_users).at_risk(key, ring, &self.snapshot().members);
         members.is_empty().ok_or(KeysError::Absent { key, members })
     }
 
-    /// Fails if installing `key` could switch the cluster to a wrong key of the members in `report`.
+    /// Fails if the rejected peers that use `key` may be the real cluster, and the members in `report` the ones with a
+    /// wrong key. This is the takeover that the module's header describes.
     async fn check_rejected_peers(
         &self,
         key: KeyId,
         report: &KeyringReport,
     ) -> Result<(), KeysError> {
-        // The users of a former key have only missed a rotation, which they cannot undo.
+        // The users of an installed key are not rejected. Those of a removed key have only missed a rotation, which
+        // they cannot undo.
         if report.ring.key(key).is_some() || report.ring.has_removed(key) {
             return Ok(());
         }
@@ -243,12 +251,14 @@ impl Node {
             let mut members = snapshot.members.iter();
             members.any(|member| member.address == Some(address))
         };
-        // A source that this node has contacted, but that is no member, is at one of its join addresses.
-        let has_seed = users
+        // An `expected` source is a member, or an address that this node has contacted. If it is no member, it is
+        // therefore at one of this node's join addresses.
+        let is_join_target = users
             .iter()
             .any(|&(address, user)| user.expected && !is_member(address));
+        let is_own_side_larger = report.held.len() > users.len();
 
-        if has_seed || users.len() >= report.held.len() {
+        if is_join_target || !is_own_side_larger {
             let members = Vec::new();
             return Err(KeysError::InUse { key, members });
         }
@@ -272,7 +282,8 @@ impl Node {
             return outcome.is_ok();
         }
 
-        // The caller's executor may have no timers.
+        // The caller's executor may have no timers, so the wait runs on the node's runtime. It succeeds if the task
+        // finishes, the timeout does not expire, and the store confirms.
         let wait = async { tokio::time::timeout(SAVE_TIMEOUT, flushed).await };
         matches!(self.runtime.spawn(wait).await, Ok(Ok(Ok(()))))
     }
@@ -288,14 +299,16 @@ impl Node {
         let snapshot = self.snapshot();
         let only_adds = ring.primary() == given.primary()
             && ring.keys().all(|key| given.key(key.id()).is_some());
-        // A node that has met no member has nobody to lose, and its present key may be wrong.
-        let needs_members = !only_adds && snapshot.has_met_members();
-        if needs_members {
+        // Adding keys cuts nobody off, so the members need not be asked. Nor need they be if the node has met none: it
+        // has nobody to lose, and its present key may be wrong.
+        let must_ask_members = !only_adds && snapshot.has_met_members();
+        if must_ask_members {
             let mut report = self.keys().await?;
             // The answers may have brought the replicated keyring.
             if !report.ring.is_of_file() {
                 return Ok(report.ring);
             }
+            // This node's own answer shows the keys that are about to be replaced.
             report.held.retain(|(name, _)| *name != snapshot.local);
             check_key_file(given, &report, snapshot.node.readiness == Readiness::Ready)?;
         }
@@ -306,7 +319,7 @@ impl Node {
 
         // A member encrypts for this node with the key that this node last used towards it, which may now be gone.
         // Polling all members shows them the new one.
-        if needs_members {
+        if must_ask_members {
             self.keys().await?;
         }
         Ok(self.keyring().await?)
@@ -364,10 +377,12 @@ fn check_key_file(
 ) -> Result<(), KeyFileError> {
     let key = given.primary_id();
     let members = members_where(report, |held| !held.keys.contains(&key));
+    // If the file changes the primary key, every member must be able to decrypt with the new one.
     if key != report.ring.primary_id() && !members.is_empty() {
         return Err(KeyFileError::Lacking { key, members });
     }
 
+    // No member may still encrypt with a key that the file drops.
     let present = report.ring.keys().map(|key| key.id());
     for key in present.filter(|&key| given.key(key).is_none()) {
         let members = members_where(report, |held| held.primary == key);
@@ -377,7 +392,8 @@ fn check_key_file(
     }
     check_answers(report, has_joined)?;
 
-    // The members that are down will return with the present key.
+    // If no other member is running, the checks above have proved nothing. The members that are down will return with
+    // the present primary key, so the file must keep it.
     let keeps_primary = given.key(report.ring.primary_id()).is_some();
     if report.held.is_empty() && !keeps_primary {
         return Err(KeyFileError::Unconfirmed);
@@ -421,6 +437,7 @@ fn check_first_change(change: &KeyringChange, report: &KeyringReport) -> Result<
         });
     }
 
+    // The file's remaining keys would spread too, although nobody has asked for that.
     let named = match change {
         KeyringChange::Install(key) => key.id(),
         KeyringChange::Use(key) | KeyringChange::Remove(key) => *key,

@@ -1,4 +1,7 @@
 //! Changes to this member's tags and maintenance state.
+//!
+//! All of them go through the driver's `describe`, which changes the metadata that this member gossips about itself.
+//! `Expected::Any` means that the change has no precondition.
 
 use std::time::Duration;
 

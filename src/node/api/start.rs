@@ -37,7 +37,8 @@ impl NodeConfig {
         // Sockets, tasks and the handle's timeouts would panic without a runtime.
         tokio::runtime::Handle::try_current().map_err(|_| StartError::NoRuntime)?;
 
-        if self.dedicated_thread && self.host.is_none() {
+        let is_on_test_network = self.host.is_some();
+        if self.dedicated_thread && !is_on_test_network {
             return thread::start(assemble(self)).await;
         }
 
@@ -53,6 +54,7 @@ async fn assemble(
 ) -> Result<(Node, impl Future<Output = ()> + Send + use<>), StartError> {
     resolve::check(&options.join)?;
     let (sockets, advertised) = listen(&options).await?;
+    // Peers are told `address`. `bound` is where the sockets listen, and may be a wildcard.
     let address = advertised.address();
     let bound = sockets.listening.reported(address);
 
@@ -74,6 +76,8 @@ async fn assemble(
         services.clone(),
     );
     let events = EventPipeline::new(&options, restored, &publisher, services.clone());
+    // A generation tells this run from earlier ones. Unless the store assigns it, it is the second of the start, which
+    // a quick restart can repeat. Events then wait for that second to end, or peers could take them for duplicates.
     let first_second = if options.store.assigns_generation() {
         FirstSecond::passed()
     } else {
@@ -83,6 +87,7 @@ async fn assemble(
     let (requests, inbox) = Inbox::new();
     let coordinates = watch::Sender::new(core.coordinates().clone());
     let responders = Arc::default();
+    // This encrypts the `channels`: the connections on the gossip port that bypass the core, as for locks.
     let sealer = Sealer::new(&options.cluster, options.keyring.clone(), options.sealing);
     let node = Node {
         services,
@@ -150,7 +155,9 @@ async fn listen(options: &NodeConfig) -> Result<(Sockets, Advertised), StartErro
         .iter()
         .chain([&bind])
         .any(|spec| matches!(spec.host, Host::Name(_)));
+    // An address that has to be detected is taken from the route to these join addresses.
     let targets = resolve::literals(&options.join);
+    // Without a key, anybody who reaches the port can join, so the user must have asked for that.
     let needs_loopback = options.keyring.is_none() && !options.insecure;
     let work = move || {
         let sockets = Sockets::bind(&bind)?;
@@ -207,7 +214,7 @@ fn encryption(options: &NodeConfig, bound: SocketAddr) -> Encryption {
     encryption
 }
 
-/// Starts the core from the stored state.
+/// Starts the core, which is the protocol's state machine without I/O, from the stored state.
 fn core(
     identity: Identity,
     options: &NodeConfig,

@@ -2,6 +2,9 @@
 //!
 //! *Sealing* is the wire format's word for authenticated encryption. A *stranger* is a source whose frames are rejected
 //! because its keys or its mode differ from this node's.
+//!
+//! The protocol core handles only plaintext. Decryption returns `None` for a frame that fails because of such a
+//! mismatch. A frame that is invalid for any other reason is returned unchanged, for the core to reject.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -45,6 +48,7 @@ pub(in crate::node) struct Encryption {
     strangers: RejectedSources,
     /// The key that encrypted the request on each inbound connection.
     streams: HashMap<StreamId, KeyId>,
+    /// The frames that were rejected here, and so never reached the core's counters.
     rejected: Counts<Rejection>,
     revision: u64,
     /// Encryption overhead in bytes, which the core does not see.
@@ -97,9 +101,8 @@ impl Encryption {
         self.strangers.using(key, SystemTime::now())
     }
 
-    /// Decrypts a datagram, or records the failure and returns `None`. `expected` says whether
-    /// `from` is a member. Bytes without a valid header are returned unchanged for the core to
-    /// reject.
+    /// Decrypts a datagram, or records the mismatch and returns `None`. `expected` says whether
+    /// `from` is a member.
     pub(in crate::node) fn decrypt_datagram<'a>(
         &mut self,
         (from, expected): (SocketAddr, bool),
@@ -153,8 +156,9 @@ impl Encryption {
                 Some(opened.frame)
             }
             Err(error) => {
-                let mismatch = self.record_rejection(error, bytes, Some((from, true)));
-                // As for datagrams, the core gets a frame that is invalid for another reason.
+                // This node has opened the connection, so it knows the source.
+                let expected = true;
+                let mismatch = self.record_rejection(error, bytes, Some((from, expected)));
                 mismatch.is_none().then_some(0..bytes.len())
             }
         }
@@ -171,6 +175,9 @@ impl Encryption {
     }
 
     /// Records an encryption mismatch. Returns `None` for other errors, which the core handles.
+    ///
+    /// `from` has the source's gossip address, if known, and whether the source is *expected*: a member, or an address
+    /// that this node has contacted. Unexpected sources, which are easy to forge, cannot displace those.
     fn record_rejection(
         &mut self,
         error: DecodeError,
@@ -189,7 +196,8 @@ impl Encryption {
 
         let noted = self.strangers.note(source, strangeness, SystemTime::now());
         self.strangers.note_key(from, frame);
-        // This holds only for the frame with which the source has failed often enough to be reported.
+        // A source is reported once, after a few failures in a row, and `noted` is `Some` only for that frame. The
+        // warning is left out if too many have been logged lately.
         if let Some(should_log) = noted {
             self.revision += 1;
             if !should_log {
@@ -212,7 +220,8 @@ impl Encryption {
         }
     }
 
-    /// Encrypts a datagram if encryption is on. `None` if no nonce is available.
+    /// Encrypts a datagram if encryption is on. It takes the key that `to` itself uses, since a peer may lack the
+    /// primary key during a rotation. `None` if no nonce is available.
     pub(in crate::node) fn encrypt_datagram(
         &mut self,
         to: SocketAddr,
@@ -242,11 +251,13 @@ impl Encryption {
         self.encrypt_all(key, frames)
     }
 
+    /// Stops at the first frame that cannot be encrypted.
     fn encrypt_all(&mut self, key: Option<KeyId>, frames: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
         let seal = |frame| self.seal(Transport::Stream, key, frame);
         frames.into_iter().map_while(seal).collect()
     }
 
+    /// A `key` of `None` stands for the primary key.
     fn seal(&mut self, by: Transport, key: Option<KeyId>, frame: Vec<u8>) -> Option<Vec<u8>> {
         if !self.sealer.seals() {
             return Some(frame);

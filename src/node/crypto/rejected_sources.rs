@@ -162,14 +162,16 @@ impl RejectedSources {
     fn may_log(&mut self, now: SystemTime) -> bool {
         let since_epoch = now.duration_since(SystemTime::UNIX_EPOCH);
         let now = Instant::ORIGIN + since_epoch.unwrap_or_default();
+        // The bucket is measured in time: each line adds `LOG_INTERVAL`, and it drains as the clock advances.
         let capacity = LOG_INTERVAL * LOG_BURST;
-        // A wall clock that steps back must not silence the log until it has caught up.
+        // A wall clock that steps back overfills the bucket, which would silence the log until the clock has caught up.
         self.log_budget.spill(now, capacity);
         self.log_budget.try_add(now, LOG_INTERVAL, capacity)
     }
 
     /// Clears `from`. If it had reached the reporting threshold, returns whether it was logged.
     pub(in crate::node) fn forget(&mut self, from: SocketAddr) -> Option<bool> {
+        // This runs for every accepted datagram, and usually there is nothing to clear.
         if self.all.is_empty() {
             return None;
         }

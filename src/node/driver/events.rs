@@ -1,7 +1,7 @@
 //! Carries events between the core, the store and the log.
 //!
 //! A member event goes straight into the log, followed by the changes of health that it implies for the member's
-//! services. A received user event goes to the store first, and the core acknowledges it once that has confirmed it.
+//! services. A received user event goes to the store first, and the core acknowledges it once it is stored.
 //!
 //! A *mark* is the highest sequence number that this node has seen from one origin of events. The store keeps the
 //! marks, so that a later run neither logs nor fetches those events again.
@@ -42,12 +42,12 @@ const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum stalled transfers that one log line names.
 const NAMED_MAX: usize = 5;
 
-/// The change of one member's service index.
+/// The change of one member's service index, which is the decoded form of its metadata.
 #[derive(Default)]
 struct IndexChange {
     old: Arc<ServiceIndex>,
     new: Arc<ServiceIndex>,
-    /// The keys that differ. A member's first index has none.
+    /// The tags and services that differ. A member's first index has none.
     keys: Arc<[ChangedKey]>,
 }
 
@@ -63,12 +63,13 @@ pub(in crate::node) struct EventPipeline {
     snapshot: Arc<ArcSwap<Snapshot>>,
     store: Arc<dyn Store>,
     log: EventLog,
+    /// Tells which log entries have grown too old.
     expiry: Expiry,
     /// Holds back a member's first event until its metadata has arrived.
     introductions: Introductions,
     /// Whether the next flush tells the store about new member events.
     log_grown: bool,
-    /// Whether `member-updated` entries name their keys.
+    /// Whether `member-updated` entries name the tags and services that have changed.
     logs_keys: bool,
     /// Receives the changes of instances and maintenance that log entries do not describe.
     unlogged: Option<mpsc::Sender<Unlogged>>,
@@ -98,12 +99,13 @@ impl EventPipeline {
         publisher: &Publisher,
         services: ServiceCache,
     ) -> Self {
-        // Each node has its own range of ids. A client that moves to another node could otherwise
-        // skip entries without a reset.
+        // Each node has its own range of log ids. A client that resumes on another node is thus told to start over,
+        // instead of silently skipping entries. After a clean shutdown, the ids continue from `next_event_id`.
         let generation = restored.log_generation.unwrap_or(options.generation);
         let first_id = cursor::base(&options.name, generation).saturating_add(1);
         let next_id = restored.next_event_id.unwrap_or(first_id);
-        let is_new = !restored.has_known_others(&options.name);
+        // A run that never met another member does not count as a start.
+        let is_first_start = !restored.has_known_others(&options.name);
         let log = EventLog::timed_by(
             options.time(),
             options.generation,
@@ -119,7 +121,7 @@ impl EventPipeline {
             generation: options.generation,
             durable: durable_sender,
         });
-        if is_new {
+        if is_first_start {
             options.store.record_first_start();
         }
 
@@ -208,7 +210,7 @@ impl EventPipeline {
             self.log.evict_while(|entry| entry.id <= last);
         }
 
-        // No event announces the end of a dead member's retention.
+        // A dead member eventually drops out of the table without an event, so its services are pruned here.
         let snapshot = self.snapshot.load();
         if std::mem::replace(&mut self.pruned_at, snapshot.index) != snapshot.index {
             let listed = snapshot.members.iter().map(|member| &member.name);
@@ -218,8 +220,8 @@ impl EventPipeline {
         self.marks_due = true;
     }
 
-    /// Tells the store up to which local event a later run has nothing to hand over. Other members already have the
-    /// events up to that one.
+    /// Tells the store how far other members have this node's events. A node waits for that before it
+    /// leaves, which is the *handover*, and a later run need not wait for these events again.
     pub(super) fn save_handover(&mut self, core: &Node) {
         if let Some(upto) = core.last_handed_over()
             && self.handed_over.replace(upto) != Some(upto)
@@ -244,7 +246,7 @@ impl EventPipeline {
     /// Handles an event of `core` whose effects are in the snapshot.
     pub(super) fn on_event(&mut self, event: &Event, core: &Node, observer: &dyn Observer) {
         match event {
-            // A join can set the positions from which this node receives each origin's events.
+            // A join can set the core's marks, so that a new member skips the events from before its time.
             Event::Join { .. } => self.marks_due = true,
             Event::Member(event) => self.log_member(event.clone(), observer),
             Event::User(event) => {
@@ -291,7 +293,7 @@ impl EventPipeline {
         }
 
         if let Some((queue, change)) = self.unlogged.as_ref().zip(unlogged) {
-            // A full queue drops the change. It is as long as the history that its reader keeps.
+            // A full queue drops the change. Its reader, the agent's history, records only that many at a time.
             let _ = queue.try_send(change);
         }
         self.log_grown = true;
@@ -348,7 +350,8 @@ impl EventPipeline {
     }
 
     /// Passes the new events to the store. Call it only after `on_event` has seen all of the core's output. The core's
-    /// marks already cover those events, so the store would otherwise drop them as duplicates.
+    /// marks already cover the events in that output. If the marks reached the store first, it would drop those events
+    /// as duplicates.
     pub(super) fn flush(&mut self, core: &Node) {
         if std::mem::take(&mut self.log_grown) {
             self.store.wake();
@@ -362,11 +365,12 @@ impl EventPipeline {
         }
     }
 
-    /// Persists the positions at which this node joined, so that its next run does not fetch
-    /// earlier events.
+    /// Persists the core's marks that are ahead of the store's, such as those set by a join, so that the next run does
+    /// not fetch the skipped events. `Arrival::Missed` advances a mark without logging anything.
     fn note_marks(&mut self, core: &Node) {
         let this_run = (self.local.hash(), core.state().generation);
         for mark in core.event_marks() {
+            // The store needs no mark for this run's own events, since it had them before the core did.
             let is_from_this_run = (mark.upto.origin, mark.upto.generation) == this_run;
             if !is_from_this_run && !self.marks.know(&mark.upto) {
                 self.marks.advance(&mark.upto);

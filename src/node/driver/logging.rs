@@ -55,11 +55,13 @@ impl ConditionLog {
         self.review_link(snapshot);
 
         if changed.iter().any(|address| !address.ip().is_loopback()) {
+            // Only the members have changed. The driver checks the join addresses when it has resolved them.
             self.review_loopback(snapshot, &[]);
         }
     }
 
-    /// Warns once if the node advertises a loopback address, but its members or `seeds` are on other hosts.
+    /// Warns once if the node advertises a loopback address, but its members or `seeds` are on other hosts. The seeds
+    /// are the resolved join addresses.
     pub(super) fn review_loopback(&mut self, snapshot: &Snapshot, seeds: &[SocketAddr]) {
         if !self.has_warned_of_loopback
             && let Some(address) = snapshot.own_address().filter(|own| own.ip().is_loopback())
@@ -96,6 +98,7 @@ pub(crate) fn is_about_own_condition(event: &MemberEvent) -> bool {
     matches!(event.kind, EventKind::Conflict | EventKind::Isolated)
 }
 
+/// Whether `event` reports new metadata, such as tags, rather than a change of status.
 pub(crate) fn is_metadata_update(event: &MemberEvent) -> bool {
     event.kind == EventKind::MemberUpdated && event.from == Some(event.to)
 }
@@ -138,6 +141,7 @@ pub(crate) fn log_member(event: &MemberEvent) {
     }
 }
 
+/// An `Isolated` event reports either the start or the end of an isolation. Only its rule tells them apart.
 fn regained_contact(event: &MemberEvent) -> bool {
     event
         .evidence

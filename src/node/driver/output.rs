@@ -1,4 +1,7 @@
 //! Routes the core's output: notifications at once, and events and transmissions at each flush.
+//!
+//! The *core* is the protocol's state machine, which does no I/O. A *notification* asks the driver for work, and an
+//! *event* reports what has happened. A *generation* numbers the runs of a member, and the core may raise its own.
 
 use super::Driver;
 use super::events::log_stalls;
@@ -14,6 +17,7 @@ impl Driver {
     pub(super) fn route(&mut self, notifications: Vec<Notification>) {
         for notification in notifications {
             match notification {
+                // A watch is an idle TCP connection, whose end shows that a peer's process has exited.
                 Notification::Watch(action) => self.transport.defer(action),
                 Notification::ReadEvents { stream, ranges } => self.events.read(stream, ranges),
                 Notification::QueryReceived(query) => self.queries.dispatch(query),
@@ -39,6 +43,7 @@ impl Driver {
         for event in outbox.events.drain(..) {
             self.dispatch(event);
         }
+        // The causes of failed connections were kept only to explain the join events that were just dispatched.
         self.joins.forget_faults();
         self.record_acceptance();
         self.review_snapshot(published);
@@ -62,6 +67,7 @@ impl Driver {
             .publisher
             .update(self.core.node(), now, &self.clock, encryption);
 
+        // The revision saves collecting the addresses while they are unchanged.
         let revision = self.publisher.address_revision();
         self.transport
             .exempt_members(revision, now, || self.publisher.addresses());
@@ -111,6 +117,7 @@ impl Driver {
         match event {
             Event::Member(change) => self.conditions.on_event(change),
             Event::Join { address, outcome } => self.joins.settle(*address, outcome),
+            // `GenerationRaised` follows, and saves both.
             Event::Reverted(renumbering) => self.renumbering = Some(*renumbering),
             Event::GenerationRaised(generation) => self.persist_generation(*generation),
             Event::KeyringChanged(ring) => {
@@ -133,12 +140,13 @@ impl Driver {
         }
     }
 
-    /// Waits until `generation` is durable. If it was raised because the machine was reverted to a snapshot, the new
-    /// numbers of the node's events are saved in the same write.
+    /// Waits until `generation` is durable. If it was raised because the virtual machine was reverted to an earlier
+    /// state, the node's latest events have reused sequence numbers. Their new numbers are saved in the same write.
     fn persist_generation(&mut self, generation: Generation) {
         let persisted = match self.renumbering.take() {
             Some(renumbering) => {
-                // The store first logs the events that it has queued, so the log is renumbered after it.
+                // This call first appends the store's queued events to the log. The log is renumbered afterwards, so
+                // that those events are included.
                 let persisted = self.store.persist_renumbering(&renumbering);
                 self.events.log().renumber(&renumbering);
                 persisted

@@ -1,4 +1,4 @@
-//! Builds and publishes snapshots.
+//! Builds and publishes snapshots: the immutable copies of the protocol core's state that other tasks read.
 //!
 //! A snapshot has one *row* per member, and two buffers of rows alternate. Once no reader holds the previous snapshot,
 //! its rows are reused and only changed members are replaced. Readers learn which from the [`RowHistory`].
@@ -50,8 +50,8 @@ use sampling::{SampleGuard, Sampling};
 
 /// Refresh interval of sampled values: phi, round-trip times, heartbeats and counters.
 const SAMPLE_PERIOD: Duration = Duration::from_secs(1);
-/// An *explanation* is the evidence for one member's status. Above this many, their cache is rebuilt, to drop those
-/// that the core has discarded.
+/// An *explanation* is the evidence for one member's status. Updates only add to their cache, so it is rebuilt above
+/// this size, to drop those that the core has discarded.
 const EXPLANATIONS_MAX: usize = 1024;
 
 /// What is new in a snapshot.
@@ -69,6 +69,7 @@ pub(in crate::node) struct Publisher {
     cluster: String,
     local: NodeName,
     node_id: NodeId,
+    /// The address on which the gossip sockets listen.
     bound: SocketAddr,
     started: SystemTime,
     /// The start of this node's range of snapshot indexes.
@@ -83,16 +84,17 @@ pub(in crate::node) struct Publisher {
     published: watch::Sender<Option<StopCause>>,
     converged: watch::Sender<bool>,
     published_at: Instant,
+    /// When all rows were last read because the samples were due, or because of `has_stored_rows`.
     sampled_at: Option<Instant>,
     sampling: Sampling,
     /// A guard of the publisher's own, which keeps the samples current until `sample_on_demand` drops it.
     default_reader: Option<SampleGuard>,
-    /// The table position of the latest snapshot.
+    /// The latest snapshot's position in the table's history. The core can list the members that have changed since.
     cursor: TableCursor,
     /// Whether the latest snapshot lists members that only the store remembers. The core does not report changes of
     /// those, so the next snapshot must read all rows.
     has_stored_rows: bool,
-    /// The rows of the previous snapshot.
+    /// The rows of the snapshot before the latest, if they can be reused.
     spare: Option<Rows>,
     history: RowHistory,
     /// The state from before this node's leave, once that has begun.
@@ -225,8 +227,8 @@ impl Publisher {
         &self.history
     }
 
-    /// Remembers the current rows for lookups during the leave. Call it before the leave withdraws this node's
-    /// instances.
+    /// Remembers the current rows for service lookups during the leave. Call it before the leave withdraws this
+    /// node's instances.
     pub(in crate::node) fn begin_leave(&mut self, timeout: Duration) {
         self.leave
             .get_or_insert_with(|| LeaveStart::new(&self.slot.load(), timeout).into());
@@ -274,13 +276,15 @@ impl Publisher {
 
         let mut last = Snapshot::clone(&self.slot.load());
         last.node.readiness = Readiness::Leaving;
-        // Unless the node has left, its table wrongly lists it as running. This flag marks the table as unreliable.
+        // Unless the node has left, its table wrongly lists it as running. `returning` normally means that a node is
+        // still looking for its members, and is set here because readers distrust the table while it holds.
         last.node.returning |= last
             .members
             .iter()
             .any(|member| member.local && member.is_present());
 
         // Nothing updates the table from now on, so it may answer lookups only for the moment until an orderly exit.
+        // Without `view_while_leaving`, readers treat it as outdated.
         let answers_until_exit = self.ends_with_process && cause == StopCause::Departed;
         if !answers_until_exit {
             last.authority.view_while_leaving = None;
@@ -330,25 +334,28 @@ impl Publisher {
         encryption: &Encryption,
     ) -> Option<Published> {
         let state = core.state();
-        let changed =
+        let has_changed =
             core.revision() != self.revision || readiness(&state) != readiness(&self.shown);
+        // These need a snapshot too, but leave its index alone unless the doubts change. The rival is another process
+        // that claims this node's name, and the evidence comes from connecting to the instances of missing members.
         let condition_changed = state.rival != self.shown.rival
             || core.has_converged() != *self.converged.borrow()
             || encryption.revision() != self.encryption_revision
             || self.missing.has_new_evidence();
         let samples_due =
             now.since(self.published_at) >= SAMPLE_PERIOD || self.sampling.is_awaited();
-        if !changed && !condition_changed && !samples_due {
+        if !has_changed && !condition_changed && !samples_due {
             return None;
         }
 
-        // A raised generation moves the range of indexes, which must never go back.
+        // The range of indexes depends on the node's generation, which the core may raise while it runs. The index must
+        // never go back.
         let base = cursor::base(&self.local, state.generation);
         self.index_base = self.index_base.max(base);
         self.revision = core.revision();
         let doubt_revision = self.doubt_revision;
         self.publish(core, now, clock, encryption);
-        Some(if changed || self.doubt_revision != doubt_revision {
+        Some(if has_changed || self.doubt_revision != doubt_revision {
             Published::Change
         } else {
             Published::Refresh
@@ -390,6 +397,7 @@ impl Publisher {
         let mut since = self.explained;
         if all.len() > EXPLANATIONS_MAX {
             all.clear();
+            // Revision 0 makes the core list all that it still has.
             since = 0;
         }
 
@@ -405,17 +413,18 @@ impl Publisher {
         core: &Node,
         now: Instant,
         clock: &Clock,
-        sampled: bool,
+        wants_samples: bool,
     ) -> Option<Rows> {
         let spare = self.spare.take();
-        let stale = self
+        let are_samples_old = self
             .sampled_at
             .is_none_or(|at| now.since(at) >= SAMPLE_PERIOD);
-        if (sampled && stale) || self.has_stored_rows {
+        if (wants_samples && are_samples_old) || self.has_stored_rows {
             self.sampled_at = Some(now);
             return None;
         }
 
+        // Without a spare buffer, the latest snapshot's rows are copied.
         let rows = spare.unwrap_or_else(|| Rows {
             members: self.slot.load().members.clone(),
             cursor: self.cursor,
@@ -426,25 +435,26 @@ impl Publisher {
     fn publish(&mut self, core: &Node, now: Instant, clock: &Clock, encryption: &Encryption) {
         self.shown = core.state();
         self.published_at = now;
-        let sampled = self.sampling.begin();
-        if sampled {
+        let wants_samples = self.sampling.begin();
+        if wants_samples {
             self.explain(core, now, clock);
         }
 
-        let reused = self.reuse_rows(core, now, clock, sampled);
+        let reused = self.reuse_rows(core, now, clock, wants_samples);
         // After a full read, the previous rows have outdated samples and must not come back.
         let keep_previous = reused.is_some();
         let rows = reused.unwrap_or_else(|| Rows::read(core, now, clock));
-        let cursor = std::mem::replace(&mut self.cursor, rows.cursor);
+        let previous_cursor = std::mem::replace(&mut self.cursor, rows.cursor);
         let mut snapshot = self.snapshot(core, now, clock, encryption, rows.members);
-        if sampled {
+        if wants_samples {
+            // This adds the list of the members that lag, which is too costly for every snapshot.
             snapshot.agreement = core.agreement(now);
         }
 
         // `replaced` holds the positions of the changed rows, or is `None` if any row may have changed.
         let is_tracked = keep_previous && !self.has_stored_rows;
         let mut replaced = is_tracked
-            .then(|| rows::replaced(core, cursor, &self.slot.load().members, now))
+            .then(|| rows::replaced(core, previous_cursor, &self.slot.load().members, now))
             .flatten();
         let has_new_doubts = self.missing.update(
             [&self.slot.load().members, &snapshot.members],
@@ -464,7 +474,7 @@ impl Publisher {
         // The previous rows can be reused only if no reader holds them.
         let previous = self.slot.swap(Arc::new(snapshot));
         self.spare = match Arc::into_inner(previous) {
-            Some(Snapshot { members, .. }) if keep_previous => Some(Rows { members, cursor }),
+            Some(Snapshot { members, .. }) if keep_previous => Some(Rows { members, cursor: previous_cursor }),
             _ => None,
         };
 
@@ -475,21 +485,22 @@ impl Publisher {
             let was_converged = std::mem::replace(shown, converged);
             was_converged || converged
         });
-        if sampled {
+        if wants_samples {
             self.sampling.finish();
         }
     }
 
     /// The facts, besides the table, that decide which lookups the next snapshot can answer.
     fn next_authority(&self, core: &Node) -> Authority {
-        // While peers may be restarting, a lookup must not say that a service is absent. That state ends only together
-        // with a new index, because the blocked readers would not be woken otherwise.
+        // While peers may be restarting, a lookup must not say that a service is absent. Blocked readers wake only for
+        // a new index, and would miss the end of that state. So it is kept until the index next changes.
         let latest = self.slot.load();
         let is_wait_kept = latest.authority.awaits_restarts && latest.index == self.index();
 
         Authority {
             view_while_leaving: Some(core.lookup_view()),
             awaits_restarts: core.awaits_restarts() || is_wait_kept,
+            // A node that is cut off must assume that any member it lacks may be running, except for these.
             forgotten: match core.view() {
                 ClusterView::Alone => core.forgotten_members().cloned().collect(),
                 _ => Vec::new(),
@@ -524,7 +535,8 @@ impl Publisher {
         encryption: &Encryption,
         mut members: Vec<MemberView>,
     ) -> Snapshot {
-        // A member that only the store knows is not in the core's table, so its row is added here.
+        // The core remembers former members that its table lacks. Those marked `stored` have not been heard of since
+        // they were loaded from the store. They are listed as dead, so their rows are added here.
         let listed = members.len();
         let mut remembered: Vec<Remembered> = Vec::new();
         for member in core.remembered(now) {
@@ -603,7 +615,7 @@ impl Drop for Publisher {
     }
 }
 
-/// The member or cached peer at `address`.
+/// The name of the listed or remembered member at `address`.
 fn name_at(
     address: SocketAddr,
     members: &[MemberView],

@@ -13,7 +13,7 @@ use crate::protocol::KeyringReport;
 /// The members that have reported using the present primary key.
 #[derive(Default)]
 pub(crate) struct PrimaryUsers {
-    /// That key, and the change that has made it primary.
+    /// That key, and the timestamp of the change that made it primary.
     primary: Option<(KeyId, Stamp)>,
     members: BTreeSet<NodeName>,
 }
@@ -42,14 +42,15 @@ impl PrimaryUsers {
         ring: &Keyring,
         members: &[MemberView],
     ) -> Vec<NodeName> {
-        // A key that was installed after the last switch has never been in use.
+        // No member depends on a key that is unknown or already removed. The same goes for one that was installed after
+        // the last switch of the primary key, since it has never been in use.
         let (_, switched_at) = ring.primary();
         let mut entries = ring.entries();
         if !entries.any(|(id, entry)| id == key && entry.key.is_some() && entry.at <= switched_at) {
             return Vec::new();
         }
 
-        // An ephemeral member is not expected to return.
+        // An ephemeral member is not expected to return, and one that was seen using the present primary key is safe.
         let absent = members
             .iter()
             .filter(|member| !member.status.is_active() && !member.is_ephemeral());

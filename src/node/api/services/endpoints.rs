@@ -84,6 +84,7 @@ impl Node {
         make: M,
     ) -> Endpoints<M> {
         let observe = self.service_observer();
+        // The tracker remembers earlier snapshots, which keeps the endpoints while the node is isolated.
         let mut tracker = Tracker::new(selection.for_endpoints());
         let current = move || Endpoint::keyed(&tracker.update(observe(tracker.selection())));
         Endpoints::new(Box::new(current), self.changes(), make)
@@ -103,8 +104,9 @@ impl FollowedService {
 }
 
 impl Endpoint {
-    /// The endpoints of the `instances` that have a socket address, by the balancer's key. A balancer ignores order, so
-    /// those behind a faulty link are left out if enough others are healthy.
+    /// The endpoints of the `instances` that have a socket address, by the balancer's key. Instances behind a faulty
+    /// link come last in the list, but a balancer ignores order, so `preferred` drops them if enough others are
+    /// healthy.
     pub(crate) fn keyed<'a>(
         instances: impl IntoIterator<Item = &'a DiscoveredInstance>,
     ) -> BTreeMap<NodeName, Endpoint> {
@@ -129,8 +131,8 @@ impl Endpoint {
     }
 }
 
-/// The balancer's key for an instance: the member's name, with a hash of the ID unless that is just the service's name.
-/// The hash makes any ID fit into a `NodeName`.
+/// The balancer's key for an instance. It is the member's name if the instance has the default ID, which is the name of
+/// its service. Any other ID is appended as a hash, so that it fits into a `NodeName`.
 fn key(
     DiscoveredInstance {
         member, instance, ..
@@ -144,7 +146,7 @@ fn key(
 }
 
 impl<M> Endpoints<M> {
-    /// Calls `current` now and whenever `changes` fires.
+    /// The stream calls `current` at its first poll, and then whenever `changes` fires.
     pub(crate) fn new(
         current: Box<dyn FnMut() -> BTreeMap<NodeName, Endpoint> + Send + Sync>,
         mut changes: watch::Receiver<u64>,
@@ -200,7 +202,8 @@ impl<S, M: FnMut(&Endpoint) -> S + Unpin> Stream for Endpoints<M> {
 
             let changes = &this.changes;
             let changed = this.changed.get_or_insert_with(|| {
-                // The future must own its receiver. This one's progress is copied back by `borrow_and_update` below.
+                // The future must own a receiver, so it gets a clone. Only that clone sees the change, which is why
+                // `borrow_and_update` below marks it as seen in the original.
                 let mut changes = changes.clone();
                 Box::pin(async move { changes.changed().await })
             });

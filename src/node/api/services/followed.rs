@@ -48,6 +48,7 @@ const NO_SERVICE: &str = "the selection names no service; use `Selection::with_s
 #[derive(Clone, Debug)]
 pub struct FollowedService {
     shared: Arc<Shared>,
+    /// Counts the changes of the list.
     pub(crate) changes: watch::Receiver<u64>,
 }
 
@@ -64,7 +65,9 @@ struct Shared {
 #[derive(Clone, Default, PartialEq, Debug)]
 struct List {
     instances: Arc<[Arc<DiscoveredInstance>]>,
-    /// The running total of the weights of the [`preferred`] instances, which are the first in the list.
+    /// The running total of the weights of the [`preferred`] instances, which are the first in the list. They exclude
+    /// those behind a faulty link if enough others are healthy. The weights 1 and 3 give `[1, 4]`: of the points 0 to
+    /// 3, the first instance gets 0, and the second gets the rest.
     cumulative_weights: Vec<u64>,
     stale_reason: Option<String>,
 }
@@ -150,6 +153,7 @@ impl FollowedService {
 
 /// The writing end of a [`FollowedService`].
 pub(crate) struct Feed {
+    /// Combines each observation with the earlier ones, so that lost instances can be kept.
     tracker: Tracker,
     shared: Arc<Shared>,
     changes: watch::Sender<u64>,
@@ -188,6 +192,7 @@ impl Feed {
     }
 
     pub(crate) fn update(&mut self, observation: Observation) {
+        // An observation is a snapshot's list of instances, and its coverage is the members for which it is reliable.
         let is_incomplete = observation.coverage != Coverage::All;
         let instances = self.tracker.update(observation);
         let stale_reason = if is_incomplete {
@@ -265,12 +270,13 @@ impl Node {
     /// Keep the handle, since each one runs a task. It does not keep the node running.
     #[must_use]
     pub fn follow_service(&self, selection: &Selection) -> FollowedService {
-        // The channel is read before the snapshot, so that no change falls between the two.
+        // Earlier changes are marked as seen before the snapshot is read, so that any later one wakes the task.
         let mut changes = self.changes();
         changes.mark_unchanged();
 
         let observe = self.service_observer();
-        let mut feed = Feed::new(selection, self.snapshot().node.node_id.0);
+        let seed = self.snapshot().node.node_id.0;
+        let mut feed = Feed::new(selection, seed);
         feed.update(observe(selection));
         let handle = feed.handle();
 

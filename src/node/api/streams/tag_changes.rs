@@ -47,9 +47,12 @@ use crate::node::snapshot::{Snapshot, position};
 /// ```
 pub struct TagChanges {
     snapshot: Arc<ArcSwap<Snapshot>>,
+    /// Tells which members have changed since the last read.
     cursor: RowCursor,
+    /// Holds each member's last metadata, and the changes that the reader has yet to take.
     tracker: TagTracker,
-    /// Supplies the changed keys, unless this reader has skipped versions.
+    /// The node's index of each member's metadata. It knows the keys that differ from the previous version, which saves
+    /// comparing all tags unless this reader has skipped a version.
     indexes: ServiceCache,
     wakeup: Wakeup,
 }
@@ -98,7 +101,7 @@ impl TagChanges {
         let snapshot = self.snapshot.load();
         let members = &snapshot.members;
         // The cursor gives the positions of the changed members. If it cannot, as after a member was added or removed,
-        // all are compared.
+        // the tracker drops the members that are gone, and all others are compared.
         let replaced = self.cursor.advance(&snapshot).unwrap_or_else(|| {
             self.tracker.retain(|name| position(members, name).is_ok());
             (0..members.len()).collect()
