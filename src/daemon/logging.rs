@@ -45,7 +45,8 @@ pub enum LoggingError {
     Thread(#[from] std::io::Error),
 }
 
-/// Replaces the log filter and returns whether that succeeded.
+/// Replaces the log filter and returns whether that succeeded. It fails if our subscriber was dropped instead of
+/// installed, because the embedding program already had one.
 type SetFilter = Arc<dyn Fn(EnvFilter) -> bool + Send + Sync>;
 
 /// Flushes the log when dropped, waiting up to half a second.
@@ -161,7 +162,8 @@ fn filter(level: &str) -> Result<EnvFilter, LoggingError> {
         return Err(refuse());
     }
     let filter = EnvFilter::try_new(level).map_err(|_| refuse())?;
-    // openraft logs every missed heartbeat as an error, so its log must be asked for by name.
+    // openraft, the Raft library behind locks, logs every missed heartbeat as an error. It is therefore silenced unless
+    // `level` names it.
     match "openraft=off".parse() {
         Ok(quiet) if !level.contains("openraft") => Ok(filter.add_directive(quiet)),
         _ => Ok(filter),

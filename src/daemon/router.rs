@@ -1,4 +1,7 @@
-//! The route table and the middleware applied to each route.
+//! The route table of the HTTP API, and the middleware applied to each route.
+//!
+//! A route names its path, its handler and the function that describes it for OpenAPI. A write first names the *scope*
+//! that a credential must have, such as `Admin`. A read has the scope `Read`.
 
 mod fuzz;
 #[cfg(feature = "locks")]
@@ -63,10 +66,10 @@ const PUBLIC: [&str; 7] = [
     "/openapi.json",
 ];
 
-/// The reads that show event payloads or the output of handlers.
+/// The reads that show event payloads or the output of handlers. By default, they need a credential beyond loopback.
 const PRIVATE: [&str; 4] = ["/v1/events", "/v1/events/{id}", "/v1/history", "/v1/outbox"];
 
-/// The writes that could take over the cluster's key or its locks.
+/// The writes that could take over the cluster's key or its locks. They need a credential from every address.
 const PRIVILEGED: [&str; 4] = [
     "/v1/keys",
     "/v1/voters/init",
@@ -78,9 +81,9 @@ const TAGS: &str = "/v1/self/tags";
 const SERVICE: &str = "/v1/self/services/{name}";
 const SERVICE_MAINTENANCE: &str = "/v1/self/services/{name}/maintenance";
 
-/// The limit on concurrent connectivity tests. They do not count towards the limit on blocking queries, because `rumord
-/// doctor` must still work when that is exhausted.
-fn diagnoses() -> Limit {
+/// The limit on concurrent requests to `/v1/paths`. They do not count towards the limit on blocking queries, because
+/// `rumord doctor` must still work when that is exhausted.
+fn connectivity_test_limit() -> Limit {
     Limit::of_route(16, "too many connectivity tests are running; retry later")
 }
 
@@ -174,7 +177,7 @@ pub(super) fn routes() -> Vec<Route> {
         Route::post(Admin, "/v1/keys", keys::change, keys::change_doc),
         Route::get("/v1/agreement", agreement::show, agreement::show_doc),
         Route::get("/v1/coordinates", coordinates::list, coordinates::list_doc),
-        Route::get("/v1/paths", paths::show, paths::show_doc).with(&diagnoses()),
+        Route::get("/v1/paths", paths::show, paths::show_doc).with(&connectivity_test_limit()),
         Route::post(Admin, "/v1/join", lifecycle::join, lifecycle::join_doc),
         Route::post(Admin, "/v1/leave", lifecycle::leave, lifecycle::leave_doc),
         Route::post(
@@ -197,6 +200,7 @@ pub(super) fn routes() -> Vec<Route> {
         Route::get("/openapi.json", openapi, openapi_doc),
     ];
 
+    // The reads of the cluster's state are listed in `status`.
     let reads = status::routes().into_iter();
     reads
         .map(|read| Route::new(Read, "get", read.path, read.handler, read.doc))
@@ -249,9 +253,10 @@ async fn screen(
     request: Request,
     next: Next,
 ) -> Result<Response, ApiError> {
+    // This checks the `Host` header, and restricts the requests that rumord's own health checks make.
     admit(&app, &peer, &request)?;
-    // A path with repeated slashes is redirected to its clean form. Most such paths match no route, and the two
-    // fallbacks below redirect them. A Consul lookup would match with the slash in its name, so it is caught here.
+    // A path with repeated slashes is redirected to its clean form, usually by `unknown_route` or `wrong_method`. But
+    // Consul's `/v1/health/service//web` matches a route, as a lookup of the name `/web`, so it is caught here.
     match slashes::redirect_lookup(request.method(), request.uri()) {
         Some(redirect) => Ok(redirect),
         None => Ok(next.run(request).await),

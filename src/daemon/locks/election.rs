@@ -1,6 +1,6 @@
 //! Leader election for programs that embed a node. Needs the feature `locks`.
 //!
-//! An election is a cluster-wide lock, granted by the agents that run as voters. The leader is the
+//! An election is a cluster-wide lock, granted by the *voters*: the agents that run with `--voter`. The leader is the
 //! lock's holder, so `rumord locks` lists it, and `rumord lock` competes for the same names.
 //!
 //! ```no_run
@@ -48,6 +48,7 @@ const OBSERVE_WAIT: Duration = Duration::from_secs(60);
 #[derive(Clone)]
 pub struct Election {
     node: Node,
+    /// Forwards requests to the voters.
     gateway: Arc<Gateway>,
     name: String,
     ttl: Duration,
@@ -117,7 +118,8 @@ impl Election {
         let candidate = Candidate::new(Arc::clone(&self.gateway), claim);
         let (sender, result) = oneshot::channel();
         let node = self.node.clone();
-        // The task outlives this future, so that no request is abandoned.
+        // The task outlives this future, so that no request is abandoned. Dropping the future closes `sender`, which
+        // withdraws the candidate. A grant that arrives later cannot be sent, and dropping its `Leadership` resigns.
         spawn_boxed(async move {
             if let Some(won) = candidate.acquire(|| sender.is_closed()).await.transpose() {
                 let _ = sender.send(won.map(|grant| Leadership::start(node, candidate, grant)));
@@ -133,6 +135,7 @@ impl Election {
     /// The voters are unavailable, or the node has stopped.
     pub async fn leader(&self) -> Result<Option<Leader>, ElectionError> {
         self.while_running(async {
+            // A read that does not wait ignores the token, for which 0 is passed.
             let lock = self.gateway.read(&self.name, 0, Duration::ZERO).await;
             Ok(lock.map_err(ElectionError::unavailable)?.map(leader))
         })
@@ -173,7 +176,7 @@ impl fmt::Debug for Election {
 #[derive(Debug)]
 pub struct Observation {
     election: Election,
-    /// The token that was last returned, with 0 for no leader.
+    /// The token of the leader that was last returned, or 0 if there was none. It is `None` before the first result.
     token: Option<u64>,
 }
 
@@ -187,13 +190,16 @@ impl Observation {
     pub async fn next(&mut self) -> Result<Option<Leader>, ElectionError> {
         let Election { gateway, name, .. } = &self.election;
         let known = self.token;
+        // The first read returns at once. Later ones block until the lock's token differs from `known`.
         let wait = known.map_or(Duration::ZERO, |_| OBSERVE_WAIT);
         let token = |lock: &Option<Lock>| Some(lock.as_ref().map_or(0, |lock| lock.token));
         let change = async {
+            // Logs each cause of failure once, and gives up only if no retry can succeed.
             let mut outage = error::Outage::default();
             loop {
                 match gateway.read(name, known.unwrap_or(0), wait).await {
                     Ok(lock) if token(&lock) != known => return Ok(lock),
+                    // The wait has ended without a change.
                     Ok(_) => outage.end(),
                     Err(error) => {
                         outage.tolerate(name, error)?;

@@ -1,5 +1,8 @@
 //! Raft's values as they are stored and sent. These types keep the formats independent of the
 //! version of openraft.
+//!
+//! Each `...Data` type mirrors the openraft type of that name. The Raft nodes are the *voters*, the agents that
+//! replicate the table of locks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -15,12 +18,13 @@ use super::table::{Command, Outcome};
 #[cfg(test)]
 use super::testing::Runtime;
 
+// `D` is the content of a log entry, `R` has one outcome for each of its commands, and `Node` is a member name.
 openraft::declare_raft_types!(
     pub(super) Types: D = Commands, R = Vec<Outcome>, NodeId = VoterId, Node = String, AsyncRuntime = Runtime
 );
 
-// These avoid openraft's aliases. An impl for such a projection would conflict with the `From` impls of
-// programs that use this crate.
+// These spell out the types, because openraft's own aliases name them through associated types. A `From` impl for
+// such an alias would conflict with the `From` impls of programs that use this crate.
 type Leader = LeaderId<u64, VoterId>;
 pub(super) type Entry = openraft::Entry<Leader, EntryPayload<Commands, RaftMembership>>;
 pub(super) type LogId = openraft::LogId<Leader>;
@@ -61,6 +65,7 @@ impl From<LogIdData> for LogId {
 pub(super) struct VoteData {
     term: u64,
     pub(super) candidate: VoterId,
+    /// Whether a majority has granted the vote, which openraft calls committed.
     pub(super) elected: bool,
 }
 
@@ -85,9 +90,9 @@ impl From<VoteData> for Vote {
 
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 pub(super) struct MembershipData {
-    /// One set, or two during a change.
+    /// One set, or the old and the new one while the voters are being changed.
     pub(super) voters: Vec<BTreeSet<VoterId>>,
-    /// The member names of voters and learners.
+    /// The member names of the voters, and of the learners, which receive the log but do not vote.
     pub(super) names: BTreeMap<VoterId, String>,
 }
 
@@ -118,6 +123,7 @@ impl From<&RaftMembership> for MembershipData {
 
 impl From<MembershipData> for RaftMembership {
     fn from(mut data: MembershipData) -> Self {
+        // openraft refuses a voter without a name, so a missing one becomes empty.
         for voter in data.voter_ids() {
             data.names.entry(voter).or_default();
         }
@@ -133,6 +139,7 @@ pub(super) struct EntryData {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Payload {
+    /// The entry with which a new leader begins its term.
     Blank,
     Commands(Vec<Command>),
     Membership(MembershipData),
@@ -170,7 +177,9 @@ impl From<EntryData> for Entry {
 pub(super) struct SnapshotHeader {
     /// Tells the chunks of one snapshot from those of another.
     pub(super) id: String,
+    /// The last log entry that the snapshot includes.
     last: Option<LogIdData>,
+    /// The log entry that set `membership`.
     membership_id: Option<LogIdData>,
     membership: MembershipData,
 }

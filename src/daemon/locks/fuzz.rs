@@ -22,6 +22,7 @@ pub fn check_lock_messages(lines: &[u8]) -> usize {
     for line in lines.split(|&byte| byte == b'\n') {
         match decode::<Envelope>(line) {
             Some(envelope) => model.handle(envelope.request),
+            // A reply travels with a flag that tells whether the connection stays open.
             None => malformed += usize::from(decode::<(Reply, bool)>(line).is_none()),
         }
     }
@@ -43,11 +44,13 @@ struct Model {
     table: Table,
     /// The holder and token of each lock.
     held: BTreeMap<String, (String, u64)>,
+    /// The largest fencing token that has been granted.
     last_token: u64,
 }
 
 impl Model {
     fn handle(&mut self, request: Request) {
+        // Every request must get a usable timeout, whatever wait it asks for.
         assert!(!request.timeout(&Timing::WAN).is_zero());
         match request {
             Request::Write(command) => self.apply(command),

@@ -1,9 +1,13 @@
-//! Finds the group and its leader, and forwards requests to it. An idle gateway does nothing.
+//! Forwards an agent's lock requests to the leader of the voters. An idle gateway does nothing.
 //!
-//! If the leader cannot be reached directly, another voter relays the requests.
+//! The *voters* are the agents that grant locks, and together they form one Raft *group*. Each gossips an
+//! *advertisement* with its group's id. If the leader cannot be reached directly, another voter relays the requests.
 //!
-//! The *group* is the Raft group of the voters. An agent *pins* the first group that it uses, and then refuses any
-//! unrelated one, which could grant the same locks again.
+//! An agent *pins* the first group that it uses: it records the id, and then refuses any unrelated group, which could
+//! grant the same locks again.
+//!
+//! Two errors decide about retries. `NotExecuted` means that a request certainly had no effect, and `OutcomeUnknown`
+//! that it may have had one.
 
 pub(super) mod overview;
 mod setup;
@@ -30,7 +34,8 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// The minimum interval between the reads of one blocking query.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The same for a client that waits to acquire a lock. It has to ask again before its place in the queue expires.
+/// The same for a client that waits to acquire a lock. It is shorter, because the client has to ask again before its
+/// place in the leader's queue expires.
 const QUEUE_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long `are_voters_absent` waits for the pin's file, so that a hanging disk does not hold up the metrics.
 const PIN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -42,6 +47,7 @@ pub(crate) struct Gateway {
     pin: Arc<GroupPin>,
     /// The route to the leader and the time when it was found, until a request fails.
     leader: Mutex<Option<(Route, Instant)>>,
+    /// The search for the leader, which concurrent requests share.
     search: SingleFlight<Option<Route>>,
 }
 
@@ -74,7 +80,8 @@ impl Gateway {
         }
         let deadline = Instant::now() + wait;
         let mut last_token = None;
-        // Errors are retried for the length of an election, even if `wait` is shorter.
+        // Errors are retried for the length of an election, even if `wait` is shorter. That is safe after an unknown
+        // outcome too, because a holder that repeats its claim gets the same grant.
         let last_attempt = deadline.max(Instant::now() + LEADER_TIMEOUT);
         loop {
             let began = Instant::now();
@@ -82,7 +89,8 @@ impl Gateway {
             let is_late = Instant::now() >= deadline;
             match result {
                 Ok(Some(Outcome::Held(lock))) if !is_late => {
-                    // A leader with too many blocked requests answers at once, so an unchanged lock is polled.
+                    // A leader with too many blocked requests answers at once instead of waiting. If the lock has not
+                    // changed hands since the last answer, this pause prevents a busy loop.
                     if last_token.replace(lock.token) == Some(lock.token) {
                         sleep_until(deadline.min(began + QUEUE_POLL_INTERVAL)).await;
                     }
@@ -107,12 +115,15 @@ impl Gateway {
     async fn contend(&self, claim: &Claim, wait: Duration) -> Result<Option<Outcome>, LockError> {
         let request = Request::Read {
             name: claim.name.clone(),
+            // The leader ignores the token of a waiter.
             token: 0,
             wait: wait.min(WAIT_MAX),
             waiter: Some(claim.holder.clone()),
         };
+        // This makes one attempt only, because `acquire` does the retrying.
         match self.forward(request, Duration::ZERO).await? {
             Response::Queued(lock) => Ok(lock.map(Outcome::Held)),
+            // The response is `Turn`.
             _ => self.write(Command::Acquire(claim.clone())).await.map(Some),
         }
     }
@@ -142,7 +153,7 @@ impl Gateway {
             if lock.as_ref().map_or(0, |lock| lock.token) != token || Instant::now() >= deadline {
                 return Ok(lock);
             }
-            // A leader with too many blocked requests answers at once.
+            // A leader with too many blocked requests answers at once, so this pause prevents a busy loop.
             sleep_until(deadline.min(began + POLL_INTERVAL)).await;
         }
     }
@@ -165,7 +176,7 @@ impl Gateway {
     /// Sends `request` to the leader, starting new attempts for up to `limit`.
     async fn forward(&self, request: Request, limit: Duration) -> Reply {
         let deadline = Instant::now() + limit;
-        // A write whose outcome is unknown may have been executed.
+        // A write whose outcome is unknown may have been executed, so it is not sent again.
         let is_repeatable = !matches!(request, Request::Write(_));
         loop {
             let error = match self.attempt(self.group().await?, request.clone()).await {
@@ -191,12 +202,14 @@ impl Gateway {
             Err(LockError::Busy) => return Err(LockError::Busy),
             reply => reply,
         };
+        // The failed route is forgotten, unless another request has already found a different one.
         if reply.is_err() {
             locked(&self.leader).take_if(|(route, _)| *route == leader);
         }
         reply
     }
 
+    /// The known route to the leader, or else the result of a new search.
     async fn route(&self, group: GroupId) -> Option<Route> {
         if let Some((route, found)) = *locked(&self.leader)
             && (route.via.is_none() || found.elapsed() < RELAY_LIFETIME)
@@ -242,7 +255,8 @@ impl Gateway {
         matches!(pinned, Ok(Ok(Some(_))))
     }
 
-    /// Gossips the group that an earlier run of this agent has used, because a lock's holder can outlive its agent.
+    /// Gossips the group that an earlier run of this agent has used. A client may still hold one of that group's locks,
+    /// so other members must not form a second group.
     pub(super) async fn show_pinned_group(&self) {
         // The first lock request reports an unreadable pin.
         if let Ok(Some(group)) = self.pin.get().await {
@@ -260,6 +274,7 @@ impl Gateway {
 
     async fn choose_group(&self) -> Result<GroupId, LockError> {
         let peers = self.transport.peers();
+        // The groups of the live voters, each with the lost groups that it replaces.
         let mut live: BTreeMap<GroupId, &[GroupId]> = peers
             .iter()
             .filter(|peer| peer.is_live)

@@ -1,4 +1,7 @@
 //! The identities of voters and groups.
+//!
+//! A *voter* is an agent that takes part in granting locks, and a *group* is the Raft group that the voters form. If a
+//! group loses its majority for good, the operator forms a new one that *replaces* it.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,7 +14,8 @@ use siphasher::sip::SipHasher24;
 /// A random number that is created with a voter's database and lost with it.
 pub(super) type VoterId = u64;
 
-/// Identifies a Raft group of voters. It is a hash of the ids of its first voters.
+/// Identifies a Raft group of voters. It is a hash of the ids of its first voters, so repeating `voters init`
+/// yields the same group.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub(crate) struct GroupId(u64);
 
@@ -47,12 +51,14 @@ pub(super) struct GroupSpec {
 }
 
 impl GroupSpec {
-    /// The groups whose agents may move to this one.
+    /// The groups that this one supersedes. An agent that has used one of them may switch to this one, and refuses it
+    /// if it has used any other.
     pub(super) fn predecessors(&self) -> Vec<GroupId> {
         self.replaces.iter().chain(&self.earlier).copied().collect()
     }
 
-    /// Ignores `earlier`, which can change between two runs of the same command.
+    /// Whether both come from the same `voters init` command. `earlier` is ignored, because it is not an argument and
+    /// can change between two runs.
     pub(super) fn has_same_arguments(&self, other: &GroupSpec) -> bool {
         (&self.founders, self.replaces, self.token_floor)
             == (&other.founders, other.replaces, other.token_floor)
@@ -71,7 +77,9 @@ impl GroupSpec {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Advertisement {
     pub(super) voter: VoterId,
+    /// `None` until the voter is a member of a group.
     pub(super) group: Option<GroupId>,
+    /// The predecessors of `group`.
     pub(super) replaces: Vec<GroupId>,
 }
 

@@ -1,5 +1,7 @@
 //! The limits of a lease, and the schedule that its holder must keep.
 //!
+//! A lock is granted for a limited time, its TTL, by the *voters*: the agents that replicate the locks.
+//!
 //! The holder renews after 20 % of the TTL, which leaves time for retries and an election. If no renewal succeeds, it
 //! stops its work at 80 % and kills it at 90 %, so that the work has ended before the voters free the lock.
 
@@ -11,7 +13,8 @@ use crate::system::clock::uptime;
 pub(crate) const TTL_MIN: Duration = Duration::from_secs(5);
 pub(crate) const TTL_DEFAULT: Duration = Duration::from_secs(15);
 pub(crate) const TTL_MAX: Duration = Duration::from_secs(300);
-/// A waiter blocks for this long at a time, so that it can withdraw without abandoning a request.
+/// The longest that one request for a held lock blocks. A waiter withdraws only between requests, because an abandoned
+/// one might still be granted.
 pub(crate) const WAIT_ROUND: Duration = Duration::from_secs(1);
 /// The pause before a holder repeats a failed request.
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(250);
@@ -31,8 +34,8 @@ pub(crate) fn new_holder() -> io::Result<String> {
     Ok(format!("{:032x}", u128::from_be_bytes(id)))
 }
 
-/// A lease on its holder's clock. It starts when the request was sent, because the voters may have
-/// started counting at any time after that.
+/// A lease on its holder's clock, which is `now`. It starts when the request was `sent`. The voters start counting
+/// later than that, so the lease ends for the holder before it ends for them.
 #[derive(Clone, Copy, Debug, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Lease {
     pub(crate) sent: Duration,
@@ -113,6 +116,7 @@ pub(crate) fn parse_value(text: &str) -> Result<String, String> {
 }
 
 pub(crate) fn parse_ttl(text: &str) -> Result<Duration, String> {
+    // Text that is no duration counts as zero, and so gets the same error as one that is out of range.
     check_ttl(crate::util::value::duration(text).unwrap_or_default())
 }
 

@@ -1,6 +1,9 @@
 //! Requests to a voter and its responses. They travel as JSON.
 //!
-//! A voter ignores unknown fields, but closes the channel on an unknown variant.
+//! The *voters* are the agents that grant locks, as one Raft *group*. A *gateway* is the part of every agent that
+//! forwards its clients' requests to them.
+//!
+//! Versions can differ between agents: a voter ignores unknown fields, but closes the connection on an unknown variant.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,8 +22,8 @@ pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 const SETUP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A request with its recipient. Any other voter refuses it, including a wiped one at the same
-/// address.
+/// A request with its recipient. Any other voter refuses it, including one at the same address that has lost its
+/// data and so has a new id.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Envelope {
     pub(super) group: GroupId,
@@ -38,7 +41,7 @@ pub(super) struct Envelope {
 pub(super) enum Request {
     Raft(RaftRequest),
     Status,
-    /// Asks for the group that the voter's agent has used.
+    /// Asks for the group that the voter's agent has *pinned*: the one that it has used as a client.
     Pinned,
     /// Makes the voter belong to this group for life.
     Bind(GroupSpec),
@@ -59,7 +62,8 @@ pub(super) enum Request {
         name: String,
         token: u64,
         wait: Duration,
-        /// Queues this holder and waits for its turn instead, whatever `token` is.
+        /// The holder id of a client that wants the lock. The request then ignores `token`: it queues that client, and
+        /// waits for its turn to claim the lock.
         #[serde(skip_serializing_if = "Option::is_none")]
         waiter: Option<String>,
     },
@@ -85,6 +89,7 @@ impl Request {
 pub(super) enum RaftRequest {
     Vote {
         vote: VoteData,
+        /// The candidate's last log entry.
         last: Option<LogIdData>,
         /// The vote of the leader that has named the candidate as its successor.
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -95,8 +100,8 @@ pub(super) enum RaftRequest {
         previous: Option<LogIdData>,
         entries: Vec<EntryData>,
         committed: Option<LogIdData>,
-        /// Transfers the leadership. Such a request has no entries, so it is a heartbeat for a voter that
-        /// ignores this field.
+        /// Transfers the leadership. Such a request has no entries, so a voter that does not know this field takes it
+        /// for a heartbeat.
         #[serde(skip_serializing_if = "Option::is_none")]
         successor: Option<Successor>,
     },
@@ -135,7 +140,7 @@ pub(super) enum Response {
     Pinned(Option<GroupId>),
     /// The waiter may send its claim.
     Turn,
-    /// The waiter must go on waiting. A free lock is about to go to an earlier waiter.
+    /// The waiter must go on waiting. `None` means that the lock is free, but is about to go to an earlier waiter.
     Queued(Option<Lock>),
 }
 
@@ -147,9 +152,12 @@ pub(super) enum RaftResponse {
         last: Option<LogIdData>,
     },
     Appended,
+    /// The follower has accepted only the entries up to this one.
     AppendedUpTo(Option<LogIdData>),
+    /// The follower's log lacks the `previous` entry of the request.
     Conflict,
     HigherVote(VoteData),
+    /// Carries the recipient's vote, from which the sender learns whether it still leads.
     ChunkReceived(VoteData),
     /// The recipient lacks the earlier chunks, so the transfer must start again.
     ChunkUnexpected,
@@ -172,7 +180,9 @@ pub(super) struct Status {
     pub(super) leads: bool,
     /// Whether the group grants locks yet. One that replaces another first waits for the old leases to end.
     pub(super) is_open: bool,
+    /// The index of the last log entry that the voter has applied.
     pub(super) applied: Option<u64>,
+    /// The number of held locks.
     pub(super) locks: usize,
     pub(super) term: u64,
     /// The leader from which this voter has recently heard.

@@ -1,8 +1,11 @@
-//! *Pins* the first group of voters that an agent uses, so that it never switches to an unrelated one. Two groups could
-//! grant the same lock.
+//! Records which lock group an agent has used, so that it never switches to an unrelated one.
 //!
-//! The pin moves only to a group that replaces the pinned one. An agent that has missed such a recovery may not find
-//! its group among those replaced, and then asks the operator to delete its `locks.group`.
+//! A *group* is the Raft group of the agents that grant locks. Two groups could grant the same lock, so an agent *pins*
+//! the first one that it uses, in the file `locks.group`.
+//!
+//! If a group is lost, the operator forms a new one, which lists the groups that it *replaces* and waits until their
+//! leases have ended. The pin moves only to a group that lists the pinned one. An agent that was down during several
+//! such recoveries may not find its group listed, and its error then asks the operator to delete the file.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -50,7 +53,7 @@ impl GroupPin {
         Ok(())
     }
 
-    /// Refuses to set up `new` if that would bypass the leases of the pinned group.
+    /// Checks that this agent may become a voter of `new`. The rule is that of `set`, but nothing is pinned.
     pub(super) async fn admit(&self, new: GroupId, replaces: &[GroupId]) -> Result<(), LockError> {
         match self.get().await? {
             Some(old) if old != new && !replaces.contains(&old) => Err(already_exists(old)),
@@ -58,6 +61,7 @@ impl GroupPin {
         }
     }
 
+    /// Locks the pin, and reads it from the file unless it is already known.
     async fn load(&self) -> Result<MutexGuard<'_, Option<GroupId>>, LockError> {
         let mut group = self.group.lock().await;
         if group.is_none() {

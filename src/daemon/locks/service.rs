@@ -1,4 +1,7 @@
 //! Connects locks to the agent: starts the voter, advertises it and reports its state.
+//!
+//! A *voter* is a member of the Raft group that grants locks. Every agent has a *gateway*, which forwards requests to
+//! that group, and a *pin*, which records the group's id so that the agent never uses an unrelated one.
 
 mod client_limits;
 mod monitor;
@@ -52,6 +55,7 @@ impl Service {
             voter: Arc::default(),
             tasks: JoinSet::new(),
         };
+        // Clients may still hold locks from before a restart. Gossiping their group keeps others from forming a second.
         let showing = Arc::clone(&gateway);
         service
             .tasks
@@ -77,6 +81,7 @@ impl Service {
                     Err(error) => tracing::error!(%error, "this agent cannot vote; retrying"),
                 }
 
+                // Until it starts, the metrics show a voter without a quorum.
                 let gauges = LockGauges {
                     is_voter: true,
                     ..LockGauges::default()
@@ -131,11 +136,13 @@ async fn start_voter(
     tcp: Arc<Tcp>,
     pin: Arc<GroupPin>,
 ) -> Result<Voter, LockError> {
-    // On a full disk, the voter would fail its first write and then need a restart.
+    // The agent's main store is in the same directory. If that has failed, say on a full disk, the voter would fail its
+    // first write too, and then need a restart. Failing here lets the caller retry instead.
     if let Some(failure) = node.snapshot().node.store.failure.clone() {
         return Err(LockError::Storage(failure));
     }
 
+    // This becomes the voter's id if the database is new, and also selects its election timeout.
     let random = getrandom::u64().map_err(|error| LockError::Storage(error.to_string()))?;
     let dir = dir.to_owned();
     let database = tokio::task::spawn_blocking(move || Database::open(&dir, random))

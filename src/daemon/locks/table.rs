@@ -1,4 +1,6 @@
-//! The replicated state: a pure function of the committed commands, without a clock.
+//! The table of held locks, which Raft replicates: a pure function of the committed commands, without a clock.
+//!
+//! The leader times the leases, and proposes `Expire` when one has run out.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -40,6 +42,7 @@ impl Lock {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Claim {
     pub(crate) name: String,
+    /// A random id that the client chooses, and needs again to renew or release the lock.
     pub(crate) holder: String,
     pub(crate) ttl_ms: u64,
     pub(crate) value: String,
@@ -48,8 +51,8 @@ pub(crate) struct Claim {
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum Command {
-    /// Allows grants, with tokens above `base`. Only the first one has an effect. A group that replaces another delays
-    /// it until the old leases have ended.
+    /// Allows grants, with tokens above `base`. Only the first `Open` has an effect. A Raft group that replaces a lost
+    /// one delays it until the old group's leases have ended.
     Open {
         base: u64,
     },
@@ -85,6 +88,7 @@ pub(crate) enum Outcome {
     Closed,
 }
 
+/// A held lock with its holder's id. The id is kept out of `Lock`, because whoever knows it can release the lock.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Grant {
     holder: String,

@@ -1,4 +1,7 @@
 //! How gateways and voters find and reach voters. Agents use TCP; tests also use a simulation.
+//!
+//! The *voters* are the agents that grant locks, as one Raft *group*. A *gateway* is the part of every agent that
+//! forwards its clients' requests to them.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -15,12 +18,14 @@ use super::timing::Timing;
 pub(super) struct Peer {
     pub(super) name: String,
     pub(super) address: SocketAddr,
+    /// Whether the member is alive or only suspect.
     pub(super) is_live: bool,
     /// The voter id and the group that it gossips.
     pub(super) advertisement: Advertisement,
 }
 
-/// The names of the live members that have the id `voter`, if a database was copied.
+/// The names of the live members that have the id `voter`, if there are several. A voter's id is stored in its
+/// `locks.db`, so that happens when the file was copied to another agent.
 pub(super) fn duplicates(peers: &[Peer], voter: VoterId) -> Option<Vec<&str>> {
     let names: Vec<&str> = peers
         .iter()
@@ -88,7 +93,8 @@ pub(super) async fn call(
     deliver(transport, envelope).await
 }
 
-/// Asks for the status of `to`, and shows it that another voter can reach it.
+/// Asks for the status of `to` on behalf of another voter. A leader that receives no such probes concludes that it is
+/// unreachable, and resigns.
 pub(super) async fn send_probe(
     transport: Arc<dyn Transport>,
     group: GroupId,

@@ -1,8 +1,11 @@
-//! A voter: binds to one group for life, and then serves that group's requests.
+//! A *voter*: the part of an agent with `--voter` that takes part in granting locks.
+//!
+//! A new voter only waits. `rumord voters init`, `replace` or `set` *binds* it to one Raft group for life. It then
+//! starts its Raft node, the *replica*, and serves that group's requests.
 //!
 //! A leader resigns if it is unreachable, or much slower than the others. If a second agent runs with a copy of a
-//! voter's `locks.db`, neither votes until the copy stops. A voter whose `locks.db` is missing, is damaged or has lost
-//! writes moves what is left to `locks.db.damaged*`.
+//! voter's `locks.db`, neither votes until the copy stops. A `locks.db` that is damaged or has lost writes is moved to
+//! `locks.db.damaged*`. Without its file, a voter starts as a new one, with another id.
 
 mod contacts;
 mod expiry;
@@ -83,8 +86,8 @@ impl Voter {
         self.replica.get().map(|replica| replica.status())
     }
 
-    /// The ids that this voter gossips. They include the group only once that is initialized, so that a failed `init`
-    /// blocks no other group.
+    /// The ids that this voter gossips. They include the group only once the voter's log lists the members. A gossiped
+    /// group prevents the forming of any other, which an `init` that failed after binding must not do.
     pub(super) fn advertisement(&self) -> Advertisement {
         let status = self
             .status()
@@ -109,7 +112,8 @@ impl Voter {
         duplicate_problem(&self.transport.peers(), self.id())
     }
 
-    /// Handles a request from another agent.
+    /// Handles a request from another agent. Voters probe each other periodically, and a probe's arrival is noted
+    /// because it shows that this one is reachable.
     pub(super) async fn handle_remote(&self, envelope: Envelope) -> Reply {
         if envelope.is_probe
             && let Some(replica) = self.replica.get()
@@ -138,7 +142,7 @@ impl Voter {
             ..
         }: Envelope,
     ) -> Reply {
-        // A gateway that cannot reach the leader asks this voter to relay.
+        // An agent that cannot reach the leader asks this voter to relay.
         if via == Some(self.id()) {
             return call(Arc::clone(&self.transport), group, to.into(), request).await;
         }
@@ -207,6 +211,7 @@ impl Voter {
             let replica =
                 Replica::start(spec, database, transport, self.tuning, &mut tasks).await?;
             let replica = self.replica.get_or_init(|| Arc::new(replica));
+            // `expiry` ends the leases that have run out. `office` decides whether this voter may campaign and lead.
             tasks.spawn_boxed(expiry::run(Arc::clone(replica), self.tuning.wall_clock));
             tasks.spawn_boxed(office::run(Arc::clone(replica)));
         }

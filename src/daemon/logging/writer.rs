@@ -30,7 +30,9 @@ enum Message {
 #[derive(Clone)]
 pub(super) struct LineWriter {
     messages: SyncSender<Message>,
+    /// The lines that did not fit into the queue, and that the thread has not reported yet.
     dropped: Arc<AtomicU64>,
+    /// Whether the lines go to the systemd journal.
     journal: bool,
 }
 

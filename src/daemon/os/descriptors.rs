@@ -8,12 +8,16 @@
 //! | Running checks | 1/8 |
 //! | Health pages that take over 200 ms | 1/64 |
 //! | Lock requests, of which half may block; further requests get 503 | 1/16 |
-//! | Requests that block at the leader of the voters, which needs no share for its own lock requests | 1/8 |
+//! | Requests that wait for a lock, only at the leader of the voters | 1/8 |
 //! | DNS over TCP, up to 128 connections; beyond that, the oldest is closed | 1/32 |
-//! | Lookups at DNS recursors | 1/32 |
+//! | Lookups at DNS recursors, the servers to which other names are forwarded | 1/32 |
 //!
-//! A *health page* is the body of the response to an HTTP check. Up to 64 further descriptors test whether the
-//! instances of unreachable members still accept connections.
+//! A *health page* is the body of the response to an HTTP check. It may still be arriving after the check has ended.
+//!
+//! The *voters* are the agents that grant locks. Their leader needs no connections for its own clients' lock requests,
+//! so its 1/8 includes that 1/16. The lock service computes it as twice `Shares::locks`.
+//!
+//! Up to 64 further descriptors test whether the service instances of unreachable members still accept connections.
 
 use rustix::process::{Resource, getrlimit, setrlimit};
 
@@ -44,6 +48,7 @@ pub(crate) struct Shares {
 
 /// Divides the current soft limit.
 pub(crate) fn shares() -> Shares {
+    // `None` means that there is no limit.
     let limit = getrlimit(Resource::Nofile).current;
     let limit = limit.map_or(WANTED, |limit| limit.min(WANTED)) as usize;
     Shares {

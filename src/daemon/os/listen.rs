@@ -19,7 +19,8 @@ pub(crate) struct Endpoint {
 }
 
 impl Endpoint {
-    /// The endpoint for one of `all` the addresses of a server.
+    /// The endpoint for one of `all` the addresses of a server. `[::]` would conflict with `0.0.0.0` on the same port,
+    /// so it leaves IPv4 to that address if both are listed.
     pub(crate) fn among(address: SocketAddr, all: &[SocketAddr]) -> Self {
         let has_ipv4 = all.contains(&(Ipv4Addr::UNSPECIFIED, address.port()).into());
         let only_v6 = has_ipv4 && address.is_ipv6() && address.ip().is_unspecified();
@@ -28,13 +29,15 @@ impl Endpoint {
 
     pub(crate) fn tcp(self) -> io::Result<TcpListener> {
         let socket = match self.socket(Type::STREAM) {
-            // `[::]` alone means every address, also on a kernel without IPv6.
+            // `[::]` stands for every address, so a kernel without IPv6 gets `0.0.0.0` instead. With `only_v6`, another
+            // socket already has that.
             Err(error) if self.is_unsupported_wildcard(&error) && !self.only_v6 => {
                 let address = (Ipv4Addr::UNSPECIFIED, self.address.port()).into();
                 return Endpoint { address, ..self }.tcp();
             }
             socket => socket?,
         };
+        // A restarted agent can then bind while its old connections are still closing.
         socket.set_reuse_address(true)?;
         socket.bind(&self.address.into())?;
         socket.listen(BACKLOG)?;
@@ -77,11 +80,13 @@ pub(crate) fn includes(wide: SocketAddr, other: SocketAddr) -> bool {
 /// A listening TCP socket of any process.
 pub(crate) struct Listening {
     pub(crate) ip: IpAddr,
+    /// The user id of the socket's owner.
     pub(crate) user: u32,
 }
 
 /// The listeners on the port and in the family of `address`. The list is empty on a system without Linux's `/proc`.
 pub(crate) fn tcp_listeners(address: SocketAddr) -> Vec<Listening> {
+    // The kernel's code for the state `LISTEN`.
     const LISTENING: &str = "0A";
     let table = match address {
         SocketAddr::V4(_) => "/proc/net/tcp",
@@ -91,6 +96,7 @@ pub(crate) fn tcp_listeners(address: SocketAddr) -> Vec<Listening> {
 
     let listener = |row: &str| {
         let columns = Vec::from_iter(row.split_whitespace());
+        // A row begins with its number, the local and remote address, the state, three counters and the user id.
         let [_, local, _, LISTENING, _, _, _, user, ..] = columns[..] else {
             return None;
         };

@@ -1,8 +1,9 @@
-//! Launches handlers, checks and the commands of watches, and reaps orphans when the agent is PID 1.
+//! Launches the operator's programs, such as event handlers and health checks, and reaps orphans when the agent is
+//! PID 1.
 //!
 //! In a container, the processes that a handler leaves behind become children of the agent and stay
-//! zombies until it waits for them. Waiting for any child can also collect a handler, so the reaper
-//! saves those exit statuses for [`Child::wait`].
+//! zombies until it waits for them. The reaper waits for any child, so it can also collect a handler itself. It
+//! saves such an exit status for [`Child::wait`].
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -85,7 +86,7 @@ impl Child {
     }
 
     fn register(mut command: Command) -> io::Result<Self> {
-        // Hold the lock until the child is registered: it may exit immediately.
+        // The child may exit immediately. Holding the lock keeps the reaper from collecting it before it is registered.
         let mut statuses = statuses();
         let process = command.spawn()?;
         let pid = process.id().and_then(|id| Pid::from_raw(id.cast_signed()));
@@ -103,6 +104,7 @@ impl Child {
     }
 
     pub(crate) async fn wait(&mut self) -> io::Result<ExitStatus> {
+        // Waiting fails if the reaper has collected the child first.
         self.process.wait().await.or_else(|error| {
             let saved = statuses().get(&self.pid.as_raw_pid()).copied();
             saved.flatten().ok_or(error)
@@ -126,7 +128,7 @@ impl Child {
         self.kill_on_drop = false;
     }
 
-    /// Kills the group, even if it was detached.
+    /// Kills the group by dropping `self`, even if it was detached.
     pub(crate) fn kill(mut self) {
         self.kill_on_drop = true;
     }
@@ -159,6 +161,7 @@ pub(crate) async fn reap_orphans() {
     }
     match signal(SignalKind::child()) {
         Ok(mut exits) => {
+            // Children may have exited before the signal handler was installed.
             reap_exited();
             while exits.recv().await.is_some() {
                 reap_exited();

@@ -10,6 +10,7 @@ use crate::daemon::locks::lease::{Grant, RETRY_PAUSE, WAIT_ROUND, now};
 use crate::daemon::locks::{Claim, Command, Gateway, LockError, Outcome};
 
 pub(super) struct Candidate {
+    /// Forwards requests to the voters.
     gateway: Arc<Gateway>,
     claim: Claim,
 }
@@ -35,8 +36,10 @@ impl Candidate {
         &self,
         is_withdrawn: impl Fn() -> bool,
     ) -> Result<Option<Grant>, ElectionError> {
+        // Logs each cause of failure once, and gives up only if no retry can succeed.
         let mut outage = Outage::default();
-        // Whether the last request may have been granted without this candidate's knowledge.
+        // Whether the voters may count this candidate as the holder, because the reply with its grant was lost or came
+        // too late. Only the news that another holds the lock rules that out.
         let mut may_hold = false;
         while !is_withdrawn() {
             let began = now();
@@ -62,13 +65,15 @@ impl Candidate {
             }
         }
 
-        // Only another request reveals a grant whose response was lost.
+        // The candidate has withdrawn, but needs the token to release a lock that it may hold. Repeating the claim
+        // returns that token.
         if may_hold && let Ok(Attempt::Granted(grant)) = self.attempt(Duration::ZERO).await {
             return Ok(Some(grant));
         }
         Ok(None)
     }
 
+    /// Claims the lock, after waiting up to `wait` for it.
     async fn attempt(&self, wait: Duration) -> Result<Attempt, LockError> {
         let sent = now();
         let grant = match self.gateway.acquire(self.claim.clone(), wait).await? {
@@ -79,7 +84,7 @@ impl Candidate {
             return Ok(Attempt::Granted(grant));
         }
 
-        // The wait counts against the lease, so a late grant is renewed before it is used.
+        // The lease counts from `sent`, so the wait has used up part of it. It is therefore renewed before it is used.
         match self.renew(grant.token).await? {
             Some(renewed) if renewed.lease.is_usable(now()) => Ok(Attempt::Granted(renewed)),
             _ => Ok(Attempt::Refused(Outcome::Lost)),

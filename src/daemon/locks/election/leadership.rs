@@ -24,7 +24,7 @@ pub struct Leadership {
     token: u64,
     /// `None` once the lease is lost.
     lease: watch::Receiver<Option<Lease>>,
-    /// Dropping this makes the task release the lock.
+    /// Nothing is sent on this. Dropping it makes the task release the lock.
     keep: oneshot::Sender<()>,
     task: JoinHandle<Result<(), ElectionError>>,
 }
@@ -41,7 +41,8 @@ impl Leadership {
             };
             published.send_replace(None);
             if is_lost {
-                // The work may still be stopping, so a successor must not start yet.
+                // A release lets a successor start at once, but the work may still be stopping. The release therefore
+                // waits until the owner drops this `Leadership`.
                 let _ = dropped.await;
             }
             let released = candidate.release(grant.token).await;
@@ -70,13 +71,14 @@ impl Leadership {
 
     /// Returns when the work must stop: no renewal has succeeded for 80% of the TTL, the voters
     /// report that the lease has ended, or the node has stopped. In the first case, no successor
-    /// starts for another 19% of the TTL, unless this value is dropped.
+    /// starts for another 19% of the TTL (the rest, less 1% for clock drift), unless this value is dropped.
     pub async fn lost(&self) {
         let mut lease = self.lease.clone();
         loop {
             let Some(left) = remaining(&lease.borrow_and_update()) else {
                 return;
             };
+            // The inner error means that the renewing task has ended.
             if let Ok(Err(_)) = timeout(left.min(CLOCK_CHECK), lease.changed()).await {
                 return;
             }
@@ -106,11 +108,13 @@ async fn renew(candidate: &Candidate, grant: Grant, published: &watch::Sender<Op
         sleep(due.saturating_sub(now())).await;
         match candidate.renew(grant.token).await {
             Ok(Some(Grant { lease, .. })) => {
-                // A late renewal must not revive a term that a reader has seen end.
+                // If the old lease ran out during the request, `is_held` may already have returned false. The term then
+                // stays ended, although the renewal has succeeded.
                 published.send_modify(|current| *current = remaining(current).map(|_| lease));
                 due = lease.renew_at();
                 outage.end();
             }
+            // The voters report that the lease has ended.
             Ok(None) => break,
             Err(error) => {
                 outage.report(candidate.election(), error);

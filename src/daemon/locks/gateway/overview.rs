@@ -1,4 +1,7 @@
-//! The state of the group for operators. It is available without a quorum.
+//! The state of the lock group, as `rumord voters` shows it. It is available without a quorum.
+//!
+//! The *group* is the Raft group of the *voters*, the agents that grant locks. A *peer* is any member that gossip
+//! shows to run with `--voter`, and a *spare* is a peer outside the group.
 
 use std::collections::BTreeMap;
 
@@ -87,6 +90,7 @@ impl Gateway {
             .map(|status| status.membership.clone())
             .unwrap_or_default();
 
+        // `NotExecuted` serves as the error for "no quorum".
         let problem = match (&group, leader) {
             (Err(error), _) => Some(error.clone()),
             // This agent remembers a group that no voter has, so they may all have lost their data.
@@ -94,7 +98,7 @@ impl Gateway {
                 self.missing_group().await.or(Some(LockError::NotExecuted))
             }
             (Ok(_), None) => Some(LockError::NotExecuted),
-            // A group that replaces another stays closed until that one's leases have run out.
+            // A group that replaces a lost one is not open, and so grants nothing, until the old leases have run out.
             (Ok(_), Some(leader)) if !leader.is_open && leader.spec.replaces.is_some() => {
                 Some(LockError::Recovering)
             }
@@ -105,7 +109,8 @@ impl Gateway {
         let peers = self.transport.peers();
         let advertised = peers.iter().find_map(|peer| peer.advertisement.group);
 
-        // During a change, a member is a learner or is missing from one of the two sets of voters.
+        // Normally one set of voters contains all members. A change first adds learners, which are in no set, and then
+        // keeps the old and the new set side by side. In both phases some set lacks a member.
         let members = membership.names.len();
         let changing = membership.voters.iter().any(|set| set.len() != members);
 
@@ -131,6 +136,7 @@ impl Gateway {
         !peers.is_empty() && peers.iter().all(|peer| peer.advertisement.group.is_none())
     }
 
+    /// One row for each member of the group and each spare. `replies` has the answers to a status request.
     fn rows(
         &self,
         membership: &MembershipData,

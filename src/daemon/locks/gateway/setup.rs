@@ -1,5 +1,6 @@
 //! Forms the lock group and changes its voters, for `voters init`, `replace` and `set`.
 //!
+//! The group is the Raft group of the *voters*, the agents that grant locks, and its *founders* are the first of them.
 //! Each new voter is first *bound* to the group, which it then belongs to for life. Repeating a command finishes an
 //! interrupted run.
 //!
@@ -24,7 +25,8 @@ use crate::daemon::locks::transport::{call, duplicate_problem};
 const SETUP_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl Gateway {
-    /// Forms a group of the named members, and waits until it has a leader.
+    /// Forms a group of the named members, and waits until it has a leader. Its fencing tokens will exceed
+    /// `token_floor`.
     pub(crate) async fn init(
         &self,
         names: &[String],
@@ -40,7 +42,8 @@ impl Gateway {
         spec.earlier = self.earlier_groups(&spec).await?;
         let group = spec.id();
 
-        // Two overlapping commands bind their voters in the same order, so they cannot both get stuck halfway.
+        // The founders are bound in the order of their ids. Two concurrent commands therefore compete for the same
+        // shared voter first, and the loser stops there, before it can take another that the winner needs.
         for (&voter, name) in &spec.founders {
             self.instruct(group, voter, name, Request::Bind(spec.clone()))
                 .await?;
@@ -55,7 +58,8 @@ impl Gateway {
         let deadline = Instant::now() + SETUP_TIMEOUT;
         while Instant::now() < deadline {
             match self.leader_status().await {
-                // A replacement opens only when the old leases have run out, which the command does not wait for.
+                // An open group grants locks. A replacement opens only when the old leases have run out, which the
+                // command does not wait for.
                 Ok(status) if status.is_open || replaces.is_some() => return Ok(()),
                 _ => sleep(RETRY_PAUSE).await,
             }
@@ -109,13 +113,14 @@ impl Gateway {
 
     /// The groups that the new one supersedes, besides `spec.replaces`.
     ///
-    /// Fails if another group is known and `replaces` names none, because both could grant the same lock. After two
-    /// recoveries the agents can remember different groups, so `replaces` need only name one of them.
+    /// Two groups could grant the same lock, so this fails if another group still has a live voter, or if agents
+    /// remember other groups and `spec.replaces` names none of them. Naming one is enough: after B has replaced A, an
+    /// agent that has not used B yet still remembers A, and the new group supersedes both.
     async fn earlier_groups(&self, spec: &GroupSpec) -> Result<Vec<GroupId>, LockError> {
         let group = spec.id();
         let peers = self.transport.peers();
-        // `known` collects each group that is the latest for some agent, and `ancestors` the groups that those have
-        // replaced.
+        // `known` collects the groups that agents have pinned or that voters belong to. `ancestors` collects the groups
+        // that the voters' groups have replaced.
         let mut known = BTreeSet::from_iter(self.pin.get().await?);
         let mut ancestors = BTreeSet::new();
         for peer in peers.iter() {
@@ -128,7 +133,7 @@ impl Gateway {
 
         for &voter in spec.founders.keys() {
             let transport = Arc::clone(&self.transport);
-            // A voter that does not answer this checks its own pin when it binds.
+            // Each founder is asked for its pin. A missing answer is safe, because binding checks the pin too.
             if let Ok(Response::Pinned(pinned)) =
                 call(transport, group, voter.into(), Request::Pinned).await
             {
@@ -144,9 +149,9 @@ impl Gateway {
                 advertisement.voter == voter && advertisement.group == Some(group)
             })
         });
-        let shown = self.transport.shown_groups();
+        let used_by_members = self.transport.shown_groups();
         if !has_formed {
-            known.extend(shown.keys());
+            known.extend(used_by_members.keys());
         }
 
         known.remove(&group);
@@ -162,7 +167,7 @@ impl Gateway {
         {
             return Ok(Vec::from_iter(known));
         }
-        Err(match shown.get(&other) {
+        Err(match used_by_members.get(&other) {
             Some(member) => LockError::Refused(format!(
                 "{member} has used another lock group, whose leases may still run: {}",
                 already_exists(other)

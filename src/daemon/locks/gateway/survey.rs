@@ -1,4 +1,7 @@
 //! Asks all voters for their status, and finds a route to the leader.
+//!
+//! The *voters* are the agents that grant locks, as one Raft group. A route is direct, or goes `via` another voter that
+//! relays the request.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -55,6 +58,7 @@ impl Survey {
         )
     }
 
+    /// Starts a status request, which is sent after `delay`.
     fn ask(&mut self, route: Route, delay: Option<Duration>) {
         let reply = call(
             Arc::clone(&self.transport),
@@ -87,8 +91,10 @@ impl Survey {
                 self.ask(Route { to, via }, Some(delay));
             }
         }
-        // The first status of a voter counts. A failed relay says nothing about the voter behind it.
-        if self.status(route.to).is_none() && (route.via.is_none() || reply.is_ok()) {
+        // The first status of a voter is kept, so the faster route wins. A failed relay is not recorded, because it
+        // says nothing about the voter behind it.
+        let is_failed_relay = route.via.is_some() && reply.is_err();
+        if self.status(route.to).is_none() && !is_failed_relay {
             self.replies.insert(route.to, (route, reply));
         }
         true
@@ -103,13 +109,15 @@ impl Survey {
         replies.filter_map(|(route, reply)| Some((*route, status_of(reply)?)))
     }
 
-    /// Of the voters that claim to lead, the one with the highest term.
+    /// Of the voters that claim to lead, the one with the highest term, and then with the most applied entries.
     fn leader(&self) -> Option<(Route, &Status)> {
         self.statuses()
             .filter(|(_, status)| status.leads)
             .max_by_key(|(_, status)| (status.term, status.applied))
     }
 
+    /// Whether the leader is certain. A successor would have been elected by a majority, so once a majority has
+    /// answered, at least one answer would show its later term.
     fn is_conclusive(&self) -> bool {
         self.leader().is_some_and(|(_, leader)| {
             leader

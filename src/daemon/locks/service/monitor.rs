@@ -1,4 +1,7 @@
 //! A voter's reports: its gossiped advertisement, its metrics and its log messages.
+//!
+//! A *voter* is an agent that runs with `--voter`. It waits until the operator adds it to a *group*, the Raft group
+//! that grants locks. Its *advertisement* tells the other members its id and its group.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +18,8 @@ use crate::telemetry::locks::LockGauges;
 
 const ADVERTISE_INTERVAL: Duration = Duration::from_millis(100);
 const MONITOR_INTERVAL: Duration = Duration::from_secs(1);
-/// Intervals without a group before the warning, which leave time to join the cluster.
+/// The monitor intervals after which a missing group is logged. A starting agent needs that time to join the cluster
+/// and learn of the other voters.
 const GROUPLESS_INTERVALS: u64 = 5;
 
 /// Gossips the voter's id, and later its group, which never changes again.
@@ -52,14 +56,15 @@ pub(crate) async fn monitor(gateway: Arc<Gateway>, voter: Arc<Voter>, metrics: A
     loop {
         // This voter's own faults are reported first, because they may be why it finds no leader.
         let leader = gateway.leader_status().await;
-        let duplicate = voter.duplicate_problem().map(LockError::Refused);
-        let problem = duplicate
+        let copied_database = voter.duplicate_problem().map(LockError::Refused);
+        let problem = copied_database
             .or(voter.check().err())
             .or(leader.as_ref().err().cloned());
 
+        // A voter that is in a group always has a status.
         let Some(own) = voter.status() else { return };
         let is_leader = own.leads && problem.is_none();
-        // A follower's own status may lag behind.
+        // The leader's status is preferred, because a follower's own may lag behind.
         let status = leader.unwrap_or(own);
         let gauges = LockGauges {
             is_voter: status.membership.names.contains_key(&voter.id()),

@@ -1,7 +1,11 @@
 //! Carries requests to voters over pooled channels to their gossip ports.
 //!
-//! A *channel* is a TCP connection that carries one request and its reply at a time. The requests of this agent's
-//! clients are limited by `ClientLimits`. All others are limited per voter and kind, in *lanes*.
+//! The *voters* are the agents that grant locks, as one Raft group. A *channel* is a TCP connection that carries one
+//! request and its reply at a time.
+//!
+//! Each request in progress needs a file descriptor, so their number is limited. Reads and writes of locks come from
+//! this agent's clients, and are limited by `ClientLimits`. All other requests are limited per voter and kind, in
+//! *lanes*.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -34,13 +38,15 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 const IDLE_MAX: usize = 32;
 /// Maximum inbound channels, in addition to those of blocked requests.
 const INBOUND_UNBLOCKED_MAX: usize = 256;
-/// With fewer free slots than this, only Raft's channels stay open between requests.
+/// If there is room for fewer further inbound channels than this, only Raft's stay open between requests.
 const INBOUND_RESERVE: usize = 128;
 /// Maximum requests of one kind that are in progress to one voter, apart from those of clients.
 const LANE_MAX: usize = 8;
 
-/// Maximum requests that block at a voter, each of which may hold a connection. The leader needs no connections for its
-/// own clients, so it spends their share of the descriptors on these, and as much again of the unassigned ones.
+/// Maximum requests that block at a voter, waiting for a lock to change. Each may hold an inbound channel.
+///
+/// An agent sets aside a share of its descriptors for its clients' requests to the leader. The leader calls itself
+/// directly, so it can spend that share here. It takes as many again from the descriptors that belong to no share.
 pub(super) fn blocked_max() -> usize {
     2 * descriptors::shares().locks
 }
@@ -49,9 +55,12 @@ pub(super) fn blocked_max() -> usize {
 struct Destination {
     /// The connection attempt that concurrent callers share. Its result is whether it succeeded.
     dial: SingleFlight<bool>,
-    /// The lane for heartbeats. Every read causes some, and they must not crowd out votes and log entries.
+    /// The lane for heartbeats. The leader sends some to confirm every read of a lock, and they must not crowd out
+    /// votes and log entries.
     heartbeats: Arc<Semaphore>,
+    /// The lane for Raft's other messages.
     raft: Arc<Semaphore>,
+    /// The lane for status requests and for changes of the voters.
     control: Arc<Semaphore>,
 }
 
@@ -88,7 +97,8 @@ pub(super) struct Tcp {
     timing: Timing,
     /// This agent's voter, which is called directly.
     local: OnceLock<Weak<Voter>>,
-    /// The peers as of a snapshot index.
+    /// The members that run with `--voter`, cached with the `index` of the member list that they were taken from. That
+    /// index grows when the list changes.
     peers: Mutex<Option<(u64, Arc<[Peer]>)>>,
     idle: Mutex<Vec<Idle>>,
     destinations: Mutex<BTreeMap<SocketAddr, Arc<Destination>>>,
@@ -120,6 +130,7 @@ impl Tcp {
             let mut tasks = JoinSet::new();
             while let Some(channel) = incoming.next().await {
                 while tasks.try_join_next().is_some() {}
+                // A channel beyond the limit is dropped, which closes it.
                 let Ok(slot) = Arc::clone(&slots).try_acquire_owned() else {
                     continue;
                 };
@@ -146,6 +157,7 @@ impl Tcp {
 
     fn destination(&self, address: SocketAddr) -> Arc<Destination> {
         let mut destinations = locked(&self.destinations);
+        // An entry that only the map refers to has no request in progress.
         destinations.retain(|_, destination| Arc::strong_count(destination) > 1);
         let entry = destinations.entry(address);
         Arc::clone(entry.or_insert_with(|| Arc::new(Destination::new())))
@@ -153,6 +165,7 @@ impl Tcp {
 
     fn reuse(&self, address: SocketAddr) -> Option<Channel> {
         let mut pool = locked(&self.idle);
+        // `is_idle` is false if the server has closed the channel meanwhile.
         pool.retain(|idle| idle.since.elapsed() < IDLE_TIMEOUT && idle.channel.is_idle());
         let index = pool.iter().rposition(|idle| idle.address == address)?;
         Some(pool.remove(index).channel)
@@ -164,7 +177,8 @@ impl Tcp {
         connected.ok()?.ok()
     }
 
-    /// Concurrent callers wait for one connection attempt, and make their own only if it succeeds.
+    /// Takes a channel from the pool, or connects. Of several concurrent callers, one connects and keeps that channel.
+    /// The others wait, and connect only if it has succeeded, so an unreachable voter ties up one descriptor.
     async fn open(&self, address: SocketAddr) -> Option<Channel> {
         if let Some(channel) = self.reuse(address) {
             return Some(channel);
@@ -263,17 +277,20 @@ impl Transport for Tcp {
             }
             let address = self.address(next).ok_or(LockError::NotExecuted)?;
             let permits = self.client_limits.admit(&envelope.request).await?;
-            // A client's request has its permits now. Any other needs a place in a lane.
-            if !permits.is_empty() {
+            // Only a client's request gets permits. Any other needs a place in a lane instead.
+            let is_from_client = !permits.is_empty();
+            if is_from_client {
                 return self.exchange(address, envelope).await;
             }
+            // Even the empty list borrows `self`, which moves into the task below.
             drop(permits);
 
             let destination = self.destination(address);
             let permit = destination.lane(&envelope.request).acquire_owned().await;
-            // Raft abandons a call after one heartbeat. The task still returns the channel to the
-            // pool, so that the retry on a slow link needs no new handshake.
+            // Raft drops this future if a call takes longer than one heartbeat. A task of its own finishes the exchange
+            // anyway and returns the channel to the pool, so that the retry on a slow link needs no new handshake.
             let exchange = spawn_boxed(async move {
+                // Holding `destination` keeps it in the map, so that later requests use the same lanes.
                 let _held = (destination, permit);
                 self.exchange(address, envelope).await
             });
@@ -296,6 +313,7 @@ fn is_live(member: &MemberView) -> bool {
     matches!(member.status, Status::Alive | Status::Suspect)
 }
 
+/// The group that `member` gossips as the one whose locks its clients have used.
 fn shown_group(member: &MemberView) -> Option<GroupId> {
     let metadata = member.metadata.as_ref()?;
     metadata.attribute(Attribute::LockGroup)?.parse().ok()

@@ -1,6 +1,10 @@
 //! A checksum for every row, because SQLite verifies only the structure of its file.
 //!
-//! The checksums have their own table. Triggers remove the checksum of a row that is replaced or deleted.
+//! The database has two tables of JSON rows: `state`, by a text key, and `log`, by an integer position. The checksums
+//! of both are in a third table, whose `id` is that key or position.
+//!
+//! Triggers remove the checksum of a row that is replaced or deleted. They are stored in the file, so even a version
+//! that knows no checksums leaves no stale one behind.
 
 use rusqlite::types::{Value, ValueRef};
 use rusqlite::{Connection, Row, ToSql};
@@ -19,7 +23,10 @@ const SCHEMA: &str = "
         BEGIN DELETE FROM checksums WHERE id = +NEW.position; END;
     CREATE TRIGGER IF NOT EXISTS log_deleted AFTER DELETE ON log
         BEGIN DELETE FROM checksums WHERE id = +OLD.position; END;";
-/// Selects rows for [`decode`]. The `+` removes the integer affinity, which would bypass the index.
+/// Selects rows for [`decode`], as JSON (column 0), checksum (1) and id (2).
+///
+/// Without the unary `+`, here and in the triggers, SQLite would convert `id` to a number for the comparison, and so
+/// could not use the index on it.
 pub(super) const LOG_ROWS: &str =
     "SELECT json, crc, position FROM log LEFT JOIN checksums ON id = +position";
 pub(super) const STATE_ROWS: &str =

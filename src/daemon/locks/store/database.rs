@@ -1,9 +1,12 @@
-//! The SQLite connection and its thread. Every write is synced, and the first error is final.
+//! The database of a *voter*, a member of the Raft group that grants locks: the SQLite connection and its thread. Every
+//! write is synced, and the first error is final.
 //!
 //! A voter that forgets a vote or a log entry could let a lock be granted twice, and SQLite silently drops a damaged
 //! write-ahead log (WAL). The database therefore counts its commits, and a separate *watermark* file repeats the count.
-//! A watermark that is ahead of the database reveals a loss. It is not synced, so it may lag, until an error ends all
-//! commits and *seals* it as exact.
+//! A watermark that is ahead of the database reveals a loss.
+//!
+//! The watermark is normally not synced, so it may be too low and miss a loss. After an error no commit follows, and
+//! the watermark is *sealed*: it is marked as exact.
 
 use std::fs::OpenOptions;
 use std::os::unix::fs::OpenOptionsExt;
@@ -32,6 +35,7 @@ const SCHEMA_VERSION: i64 = 1;
 const SCHEMA: &str = "
     CREATE TABLE state (key TEXT PRIMARY KEY, json TEXT NOT NULL) STRICT;
     CREATE TABLE log (position INTEGER PRIMARY KEY, json TEXT NOT NULL) STRICT;";
+/// `fullfsync` matters on macOS, where a plain sync does not flush the drive. A negative cache size is in KiB.
 const PRAGMAS: &str = "
     PRAGMA locking_mode = EXCLUSIVE;
     PRAGMA fullfsync = ON;
@@ -46,6 +50,7 @@ pub(crate) type Job = Box<dyn FnOnce(&mut Connection) + Send>;
 #[derive(Clone)]
 pub(crate) struct Database {
     pub(crate) voter: VoterId,
+    /// Hands a job to the thread that owns the connection. Tests supply their own.
     execute: Arc<dyn Fn(Job) + Send + Sync>,
     /// The first error, with which all later jobs fail.
     failure: Arc<OnceLock<LockError>>,
@@ -53,7 +58,8 @@ pub(crate) struct Database {
 }
 
 impl Database {
-    /// Opens the file in `dir`. A missing or damaged file is replaced by one with `fresh_id`.
+    /// Opens the file in `dir`. A missing or damaged file is replaced by an empty one with the voter id `fresh_id`, so
+    /// that the group does not mistake it for the voter that has forgotten its votes.
     pub(crate) fn open(dir: &Path, fresh_id: VoterId) -> Result<Self, DatabaseError> {
         let path = dir.join(FILE_NAME);
         let watermark = Watermark::open(&dir.join("locks.commits"))?;
@@ -69,6 +75,7 @@ impl Database {
             }
             result => result?,
         };
+        // Commits are about to resume, so any seal must go.
         watermark.reopen(voter, commits(&connection)?)?;
 
         let (jobs, queue) = mpsc::channel::<Job>();
@@ -117,6 +124,7 @@ impl Database {
     /// Starts a commit if the disk was slow and has been idle since, so that a recovery is noticed.
     pub(crate) fn retest_if_slow(&self) {
         if locked(&self.timer).needs_retest() {
+            // Any write will do, so the count is rewritten. Nobody waits for the result.
             drop(self.submit(|db| put(db, COMMITS_KEY, &commits(db)?)));
         }
     }
@@ -144,13 +152,15 @@ impl Database {
                 transact(connection, work)
                     .map_err(|error| database.failure.get_or_init(|| error.into()).clone())
             });
-            locked(&database.timer).finish(connection.total_changes() != changes);
+            let has_written = connection.total_changes() != changes;
+            locked(&database.timer).finish(has_written);
             let _ = reply.send(result);
         }));
         result
     }
 }
 
+/// Runs `work` in a transaction, and counts the commit if it has changed anything.
 fn transact<T>(
     connection: &mut Connection,
     work: impl FnOnce(&Connection) -> Result<T, DatabaseError>,
@@ -174,19 +184,21 @@ fn connect(
     fresh_id: VoterId,
     watermark: &Watermark,
 ) -> Result<(Connection, VoterId), DatabaseError> {
-    // SQLite would take an emptied file for a new one. A missing file may have been deleted on purpose.
+    // An empty file after earlier commits has lost them, but SQLite would take it for a new one. A missing file is no
+    // damage, because the operator may have deleted it on purpose.
     if path.metadata().is_ok_and(|file| file.len() == 0) && watermark.has_progress() {
         return Err(DatabaseError::Damaged);
     }
+    // Creating the file here makes it private to its owner.
     OpenOptions::new()
         .append(true)
         .create(true)
         .mode(0o600)
         .open(path)?;
 
-    // The end of the WAL may be unreadable. With a sealed watermark, the check below tells whether a commit was lost
-    // there. Without one, that must be assumed. The WAL is then left as it is, so that the next start finds the damage
-    // too if this one is interrupted.
+    // The last frames of the WAL may be unreadable. If the watermark is sealed, they are cut off, and `is_ahead_of`
+    // below tells whether they held a commit. Otherwise a loss must be assumed. The WAL is then left as it is, so that
+    // the next start finds the damage too if this one is interrupted.
     let is_sealed = watermark.is_sealed();
     if wal::prepare_recovery(path, is_sealed) == Some(Unreadable::LastFrames) && !is_sealed {
         return Err(DatabaseError::Damaged);
@@ -214,9 +226,11 @@ pub(crate) fn prepare(
             return Err(DatabaseError::Damaged);
         }
         match db.query_row("PRAGMA user_version", [], |row| row.get(0))? {
+            // The file is new.
             0 => {
                 db.execute_batch(SCHEMA)?;
                 db.pragma_update(None, "user_version", SCHEMA_VERSION)?;
+                // This also creates the table of checksums, which `put` needs.
                 checksums::verify_all(db)?;
                 put(db, VOTER_KEY, &fresh_id)?;
                 Ok(fresh_id)

@@ -1,4 +1,7 @@
-//! The Raft log and vote.
+//! Stores the Raft log and vote in SQLite, for openraft.
+//!
+//! Entries are removed at both ends: *truncating* drops the newest, which conflict with the leader's log, and *purging*
+//! drops the oldest, which a snapshot has replaced.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,6 +21,7 @@ use crate::daemon::locks::format::{Entry, EntryData, LogId, LogIdData, Types, Vo
 use crate::util::mutex::locked;
 
 const VOTE_KEY: &str = "vote";
+/// The key under which the id of the last purged entry is stored.
 const PURGED_KEY: &str = "purged";
 /// Raft usually reads back only the last few entries. Older ones come from the database.
 const CACHED_ENTRIES: usize = 32;
@@ -52,6 +56,7 @@ impl Log {
         }
     }
 
+    /// The entries in `range`, if the cache has all of them.
     fn cached(&self, range: Range<u64>) -> Option<Vec<Entry>> {
         let tail = locked(&self.tail);
         range.map(|index| tail.get(&index).cloned()).collect()

@@ -1,4 +1,4 @@
-//! The lock table in memory, and its snapshots. After a restart, Raft applies the log again from
+//! Raft's state machine: the lock table in memory, and its snapshots. After a restart, Raft applies the log again from
 //! the stored snapshot.
 
 use std::collections::BTreeSet;
@@ -33,8 +33,8 @@ pub(crate) struct State {
     pub(crate) applied: Option<LogId>,
     pub(crate) membership: StoredMembership,
     pub(crate) table: Table,
-    /// The member names of all voters since the snapshot that was loaded. They tell a repeated `voters replace` from
-    /// one with a mistyped name.
+    /// The member names of all voters (Raft's voting nodes) in the entries applied since a snapshot was last restored.
+    /// If `rumord voters replace` names a member that is no voter, these tell a repeated command from a mistyped name.
     pub(crate) past_voters: BTreeSet<String>,
     /// The last index in the stored snapshot.
     stored: Option<u64>,
@@ -80,6 +80,7 @@ impl Machine {
 
     async fn wait_on(&self, signal: &Notify, condition: impl Fn(&State) -> bool) {
         loop {
+            // Subscribing before the check ensures that no change is missed.
             let changed = signal.notified();
             if condition(&self.state()) {
                 return;
@@ -126,12 +127,13 @@ impl Machine {
         match &command {
             Command::Acquire(claim) => self.wake(&claim.name),
             Command::Release { name, .. } | Command::Expire { name, .. } => self.wake(name),
+            // These change no holder.
             Command::Open { .. } | Command::Renew { .. } => {}
         }
         state.table.apply(command)
     }
 
-    /// Waits until a stored snapshot includes `index`.
+    /// Waits until a stored snapshot includes `index`, or until the database has failed and none ever will.
     pub(super) async fn await_snapshot(&self, index: u64) -> Result<(), LockError> {
         self.wait_until(|state| state.stored >= Some(index) || self.database.check().is_err())
             .await;
@@ -150,7 +152,8 @@ impl Machine {
         self.holder_changed.iter().for_each(Notify::notify_waiters);
     }
 
-    /// Stores a snapshot, unless a later one was installed while this one was being built.
+    /// Stores a snapshot, unless a later one was installed while this one was being built. Returns the table that
+    /// `json` encodes.
     async fn store(&self, meta: &SnapshotMeta, json: Vec<u8>) -> Result<Table, LockError> {
         let header = SnapshotHeader::new(self.database.voter, meta);
         let last = meta.last_log_id;
@@ -167,6 +170,7 @@ impl Machine {
             let mut state = self.state();
             state.stored = state.stored.max(last.index());
         }
+        // `await_snapshot` must learn of a failure too.
         self.changed.notify_waiters();
         result
     }
@@ -218,6 +222,7 @@ impl RaftStateMachine<Types> for Machine {
         while let Some(next) = poll_fn(|cx| Pin::new(&mut entries).poll_next(cx)).await {
             let (entry, responder) = next?;
             let outcomes = self.apply_entry(entry);
+            // Only an entry that this node has proposed has a caller waiting for it.
             if let Some(responder) = responder {
                 responder.send(outcomes);
             }

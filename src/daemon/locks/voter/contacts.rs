@@ -1,5 +1,7 @@
 //! Tracks the other voters' answers, and decides from them whether to campaign or step down.
 //!
+//! The *voters* are the nodes of the Raft group that grants locks, and its *membership* is Raft's list of them.
+//!
 //! These rules affect only availability. They can withhold a campaign or a message, which Raft
 //! tolerates at any time.
 //!
@@ -33,12 +35,13 @@ pub(super) enum Impairment {
 
 /// Another voter's answer to the latest probe.
 struct Answer {
+    /// When the probe was sent.
     sent: Instant,
     has_leader: bool,
     /// Whether it reaches a majority quickly enough to lead.
     is_near_majority: bool,
-    /// The time since which its membership lists both voters. Before that, it neither probes this voter nor could
-    /// succeed it.
+    /// Since when the other voter's membership has listed both itself and this voter. Until then it does not probe this
+    /// voter and could not take over from it, so `impairment` ignores its answers.
     peer_since: Option<Instant>,
     /// The time that its disk takes per commit.
     commit: Duration,
@@ -54,7 +57,7 @@ pub(super) struct Contacts {
     pub(super) leader: Option<(VoterId, Instant)>,
     /// When another voter last probed this one.
     probed: Instant,
-    /// When Raft's task last answered, unless it has stopped.
+    /// When this voter's own Raft task last answered a check for stalls, or `None` if it has stopped.
     pub(super) raft_answered: Option<Instant>,
     /// Whether this voter sends no Raft messages, so that the others elect one of themselves.
     pub(super) is_yielding: bool,
@@ -81,13 +84,14 @@ impl Contacts {
         self.probed = Instant::now();
     }
 
-    /// Records the result of a probe of `voter`.
+    /// Records the result of a probe of `voter`. A failed probe has no `status`, and erases the previous answer.
     pub(super) fn record(&mut self, voter: VoterId, sent: Instant, status: Option<&Status>) {
         let previous = self.answers.remove(&voter);
         let Some(status) = status else { return };
         let voters = status.membership.voter_ids();
         let is_peer = voters.contains(&voter) && voters.contains(&self.own);
         let peer_since = previous.as_ref().and_then(|answer| answer.peer_since);
+        // A first round trip may include a handshake. Pairing it with zero keeps it from counting.
         let earlier = previous.map_or(Duration::ZERO, |answer| answer.round_trips[0]);
         let answer = Answer {
             sent,
@@ -108,7 +112,8 @@ impl Contacts {
         (heard.elapsed() < self.timing.leader_silence()).then_some(leader)
     }
 
-    /// The shortest round trip within which this voter reaches a majority.
+    /// The shortest round trip within which this voter reaches a majority, counting itself. Among five voters, that is
+    /// the round trip to the second nearest of the others.
     pub(super) fn latency(&self, membership: &MembershipData) -> Option<Latency> {
         let time = |answer: &Answer| answer.round_trips[0].min(answer.round_trips[1]);
         let reaches_majority = |limit: &Duration| {
@@ -136,8 +141,8 @@ impl Contacts {
         membership.has_majority(|id| id == self.own || self.answered(id, agrees))
     }
 
-    /// A fault of this voter that a majority of the others does not share. A slow disk counts only if
-    /// that majority commits twice as fast.
+    /// A fault of this voter that enough others to form a majority do not share. Otherwise no better leader could be
+    /// elected. A slow disk counts only if those others commit twice as fast.
     pub(super) fn impairment(
         &self,
         membership: &MembershipData,
@@ -151,7 +156,8 @@ impl Contacts {
             })
         };
 
-        // This voter reaches the other, which has had time to probe it in turn, but no probe has arrived.
+        // The other voter is running, because it has answered since the last probe arrived here. It has also known this
+        // voter for long enough to probe it. So its probes do not get through.
         let fails_to_probe = |answer: &Answer| {
             answer.sent > self.probed
                 && answer

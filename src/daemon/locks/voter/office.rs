@@ -1,9 +1,14 @@
 //! Probes the other voters, and decides whether this one may campaign and lead.
 //!
+//! The *voters* are the nodes of the Raft group that grants locks. A *probe* is a request for a voter's status, and
+//! `Contacts` keeps the answers.
+//!
 //! A voter that is cut off must not keep starting elections, because its higher term would depose the leader on its
 //! return. Raft's pre-vote would prevent that, but our messages include none. Instead, the election timer is enabled
-//! only while probes show that a majority lacks a leader. A leader that is unreachable, distant or slow resigns by
-//! falling silent.
+//! only while probes show that a majority lacks a leader.
+//!
+//! A voter is *impaired* if it is unreachable, distant or slow, or if another agent runs with a copy of its database.
+//! It then does not campaign, and *yields*: it sends no Raft messages, so that the others elect a new leader.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -42,18 +47,21 @@ async fn ping_raft(replica: &Replica) {
 
 async fn watch_voters(replica: &Arc<Replica>) {
     let mut probes = JoinSet::new();
+    // The voters that have a task in `probes`. A task ends when the next probe is due, and is then started again.
     let mut probing = BTreeSet::new();
     loop {
         while let Some(Ok(voter)) = probes.try_join_next() {
             probing.remove(&voter);
         }
         let mut voters = replica.membership().voter_ids();
-        // A learner probes nobody, because it cannot campaign.
-        if voters.remove(&replica.id) {
+        // A node that is not among the voters yet probes nobody, because it cannot campaign.
+        let is_voter = voters.remove(&replica.id);
+        if is_voter {
             for voter in voters.into_iter().filter(|voter| probing.insert(*voter)) {
                 probes.spawn_boxed(probe(Arc::clone(replica), voter));
             }
         }
+        // An idle disk is not measured, so without a test write it would count as slow for ever.
         replica.database.retest_if_slow();
         decide(replica);
         sleep(TICK).await;
@@ -77,7 +85,7 @@ fn decide(replica: &Replica) {
     replica.raft.runtime_config().elect(may_campaign);
 }
 
-/// Returns `voter` when its next probe is due.
+/// Probes `voter` and records the answer. Returns its id when the next probe is due.
 async fn probe(replica: Arc<Replica>, voter: VoterId) -> VoterId {
     let transport = Arc::clone(&replica.transport);
     let sent = Instant::now();

@@ -1,4 +1,4 @@
-//! Combines concurrent commands into one log entry, so that they share a disk sync.
+//! Combines concurrent commands into one entry of the Raft log, so that they share a disk sync.
 
 use std::time::Duration;
 
@@ -24,13 +24,15 @@ type Proposal = (Command, oneshot::Sender<Proposed>);
 pub(super) struct Proposals(mpsc::Sender<Proposal>);
 
 impl Proposals {
+    /// Starts the task that proposes the commands. It waits up to `limit` for each entry to be applied.
     pub(super) fn start(raft: Raft, limit: Duration, tasks: &mut JoinSet<()>) -> Self {
         let (sender, queue) = mpsc::channel(QUEUE_MAX);
         tasks.spawn_boxed(propose(raft, limit, queue));
         Proposals(sender)
     }
 
-    /// Queues a command. If the receiver fails, the outcome is unknown.
+    /// Queues a command, unless the queue is full. If the returned channel closes without a value, the command may or
+    /// may not have been executed.
     pub(super) fn submit(
         &self,
         command: Command,
@@ -46,6 +48,7 @@ impl Proposals {
 async fn propose(raft: Raft, limit: Duration, mut queue: mpsc::Receiver<Proposal>) {
     let mut batch = Vec::new();
     while queue.recv_many(&mut batch, BATCH_MAX).await > 0 {
+        // A command whose caller has stopped waiting is skipped.
         let (commands, replies): (Vec<_>, Vec<_>) = batch
             .drain(..)
             .filter(|(_, reply)| !reply.is_closed())

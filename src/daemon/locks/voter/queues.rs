@@ -1,15 +1,18 @@
 //! The waiters for each lock, in order of arrival.
 //!
-//! Only the leader's memory holds them, so waiting replicates nothing. A queue decides who is told
-//! to send a claim; the table alone decides who gets the lock. A waiter that has gone away
+//! Only the memory of the Raft leader holds them, so waiting replicates nothing. A queue decides who is told
+//! to send a claim; the replicated lock table alone decides who gets the lock. A waiter that has gone away
 //! therefore never becomes a holder.
 //!
 //! A waiter repeats its request while it waits, and keeps its place for at least a second between two requests. After
 //! that it is *overdue*, and others may pass it. It still gets its place back if it returns within ten seconds.
 //!
-//! All disconnected waiters together delay the next one by up to 2 s (3.5 s with `wan`), or 7 s (8.5 s) if the host or
-//! link of their agent has failed. A request that has no `wait`, or whose `wait` has run out, can take a second longer
-//! while a queued waiter claims the lock.
+//! Waiters that have disconnected delay the next one until they are overdue. Their times run concurrently, so all of
+//! them together cost up to 2 s, or 3.5 s with the `wan` profile. If their agent's host or link has failed, the leader
+//! sees no hang-up, and their last requests first block for up to 5 s more.
+//!
+//! A client that does not want to wait, or to wait any longer, still lets a queued waiter claim a free lock first. Its
+//! answer can therefore take a second.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -25,7 +28,9 @@ const PLACES_MAX: usize = 4096;
 /// How long an overdue waiter can return to its place. It delays nobody meanwhile.
 const OVERDUE_RETENTION: Duration = Duration::from_secs(10);
 
+/// One waiter's *place* in a queue.
 struct QueueEntry {
+    /// The id under which the waiter wants to hold the lock.
     holder: String,
     /// Counts the waiter's requests in progress, each of which holds a clone.
     requests: Arc<()>,
@@ -55,6 +60,7 @@ impl Drop for Presence<'_> {
     }
 }
 
+/// The queue of each lock, by the lock's name.
 #[derive(Default)]
 pub(super) struct Queues(Mutex<BTreeMap<String, Vec<QueueEntry>>>);
 
@@ -84,6 +90,7 @@ impl Queues {
             queues.values().map(Vec::len).sum::<usize>() >= PLACES_MAX
         };
         if is_full(&queues) {
+            // When places are short, overdue waiters lose theirs at once.
             remove_overdue(&mut queues, Duration::ZERO);
             if is_full(&queues) {
                 return Err(LockError::Busy);
@@ -108,7 +115,7 @@ impl Queues {
         }
     }
 
-    /// Whether only overdue waiters are ahead of `holder`.
+    /// Whether only overdue waiters are ahead of `holder`. Without a place, it counts as the last in the queue.
     pub(super) fn is_next(&self, name: &str, holder: &str) -> bool {
         let queues = locked(&self.0);
         let now = Instant::now();

@@ -1,4 +1,7 @@
-//! Changes the voters by joint consensus. Every step can be repeated after an interruption.
+//! Changes the *voters*, the nodes of the Raft group that grants locks. This runs on the leader.
+//!
+//! A new voter first joins as a *learner*, which receives the log but does not vote. Raft's joint consensus then
+//! switches from the old set of voters to the new one. Every step can be repeated after an interruption.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -23,8 +26,9 @@ pub(super) async fn run(replica: &Replica, old: &str, new: VoterId, name: String
     let _changing = replica.changing.lock().await;
     let membership = finish_earlier_change(replica).await?;
     let voters: BTreeSet<VoterId> = membership.voter_ids().collect();
-    // `new` is left out, because a member that has lost its data replaces the voter with its own name.
-    let named = |wanted: &str| {
+    // Finds a voter other than `new` by its member name. A member that has lost its data returns with a new id and
+    // replaces its former self, so `new` may have the name `old` too.
+    let other_voter_named = |wanted: &str| {
         let mut others = membership
             .nodes()
             .filter(|(id, _)| **id != new && voters.contains(*id));
@@ -34,13 +38,14 @@ pub(super) async fn run(replica: &Replica, old: &str, new: VoterId, name: String
     };
 
     let refuse = |reason| Err(LockError::Refused(format!("{reason}; see `rumord voters`")));
-    let outgoing = match (named(old), voters.contains(&new)) {
+    let outgoing = match (other_voter_named(old), voters.contains(&new)) {
         // The command is repeated after the replacement has finished.
         (None, true) if old.eq_ignore_ascii_case(&name) || was_voter(replica, old) => {
             return Ok(Response::Done);
         }
         (None, _) => return refuse(format!("{old} is not a voter")),
-        (Some(id), false) if named(&name).is_none_or(|namesake| namesake == id) => id,
+        // The usual case. The new voter's name must be unused, except by the voter that it replaces.
+        (Some(id), false) if other_voter_named(&name).is_none_or(|namesake| namesake == id) => id,
         (Some(_), _) => return refuse(format!("{name} is already a voter")),
     };
 
@@ -97,8 +102,10 @@ async fn change_voters(
     Ok(Response::Done)
 }
 
-/// The most current voter that stays, if this leader does not. A leader that removes itself never learns the outcome
-/// of its last entries, so it hands over first.
+/// The voter to which this leader should hand over before the change, if it is not in `goal` itself. A leader that
+/// removes itself would never learn the outcome of its last entries.
+///
+/// Of the reachable voters that stay, the one with the most of the log is chosen.
 fn successor(
     replica: &Replica,
     current: &RaftMembership,
@@ -123,9 +130,10 @@ fn successor(
 /// Finishes an interrupted change, and returns the committed membership.
 async fn finish_earlier_change(replica: &Replica) -> Result<RaftMembership, LockError> {
     loop {
+        // This confirms the leadership, and waits until all committed entries are applied.
         replica.catch_up().await?;
         let committed = replica.machine.state().membership.clone();
-        // A change is still being committed, so the gateway must try again.
+        // The log has a later membership that is not committed yet, so the requesting agent must try again.
         if *replica.raft.metrics().borrow_watched().membership_config != committed {
             return Err(LockError::NotExecuted);
         }
@@ -139,12 +147,13 @@ async fn finish_earlier_change(replica: &Replica) -> Result<RaftMembership, Lock
 
 /// Adds a learner and waits until it has the log.
 async fn add_learner(replica: &Replica, id: VoterId, name: String) -> Result<(), LockError> {
-    let added = replica.raft.add_learner(id, name, false).await;
+    let blocking = false;
+    let added = replica.raft.add_learner(id, name, blocking).await;
     let added = added.map_err(|_| LockError::OutcomeUnknown)?.log_id;
     let mut metrics = replica.raft.metrics();
     loop {
         let progress = metrics.borrow_and_update().replication.clone();
-        // Only a leader tracks progress.
+        // `progress` has the last entry that each node has received. It is `None` if this voter no longer leads.
         if progress.ok_or(LockError::OutcomeUnknown)?.get(&id) >= Some(&Some(added)) {
             return Ok(());
         }
@@ -159,6 +168,7 @@ async fn change(
     replica: &Replica,
     change: ChangeMembers<VoterId, String>,
 ) -> Result<(), LockError> {
-    let changed = replica.raft.change_membership(change, false).await;
+    let keep_removed_as_learners = false;
+    let changed = replica.raft.change_membership(change, keep_removed_as_learners).await;
     changed.map(drop).map_err(|_| LockError::OutcomeUnknown)
 }

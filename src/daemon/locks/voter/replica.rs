@@ -1,7 +1,11 @@
-//! A running member of the Raft group, with linearizable reads and writes.
+//! A running member, or *voter*, of the Raft group that grants locks, with linearizable reads and writes.
 //!
 //! A write goes through the Raft log. A read uses the local table, once [`ReadIndex`] has shown it to be current.
-//! Requests that wait for a held lock take turns through the leader's [`Queues`].
+//!
+//! A client that wants a held lock is a *waiter*, and takes two steps. It repeats `await_turn`, which keeps its place
+//! in the leader's [`Queues`], until its turn has come. It then sends a *claim*, the write that acquires the lock.
+//!
+//! The error `NotExecuted` makes the requesting agent look for the leader again, and retry.
 
 use std::sync::{self, Arc, MutexGuard};
 use std::time::{Duration, SystemTime};
@@ -54,7 +58,7 @@ pub(crate) struct Tuning {
     /// The size of the pieces in which a snapshot is sent.
     pub(crate) chunk_bytes: u64,
     pub(crate) wall_clock: fn() -> SystemTime,
-    /// Maximum blocked readers and waiters. Further ones return at once, and their gateways poll.
+    /// Maximum blocked readers and waiters. Further ones return at once, and their agents poll.
     pub(crate) blocked_max: usize,
 }
 
@@ -74,12 +78,13 @@ impl Tuning {
         let election_ms = range.start + self.random % (range.end - range.start);
         Config {
             heartbeat_interval: timing.heartbeat.as_millis() as u64,
-            // `office` decides when this voter may campaign, also after a restart.
+            // The module `office` enables elections only while a majority lacks a leader. A restarted leader must not
+            // bypass that by campaigning at once.
             enable_elect: false,
             enable_leader_restore: Some(false),
             // An unreachable voter is retried at a constant interval.
             backoff: Some("200ms ...200ms".into()),
-            // Drawing the timeout here makes tests reproducible.
+            // The range has one value, so that `random` decides the timeout and tests are reproducible.
             election_timeout_min: election_ms,
             election_timeout_max: election_ms + 1,
             install_snapshot_timeout: (REQUEST_TIMEOUT * timing.scale).as_secs() * 1000,
@@ -98,6 +103,7 @@ pub(super) struct Replica {
     pub(super) transport: Arc<dyn Transport>,
     pub(super) raft: Raft,
     pub(super) database: Database,
+    /// The lock table, with all applied entries.
     pub(super) machine: Machine,
     pub(super) proposals: Proposals,
     pub(super) queues: Queues,
@@ -106,10 +112,12 @@ pub(super) struct Replica {
     /// When this voter has last tried to transfer its leadership.
     pub(super) last_transfer: sync::Mutex<Option<Instant>>,
     timing: Timing,
+    /// What this voter has recently heard from the others.
     contacts: Arc<sync::Mutex<Contacts>>,
     read_index: ReadIndex,
     /// One permit for each request that may block.
     waiters: Semaphore,
+    /// The snapshot that is arriving from the leader.
     download: Download,
 }
 
@@ -236,7 +244,8 @@ impl Replica {
         if let Some(vote) = leader_vote {
             let is_accepted = match response {
                 RaftResponse::HigherVote(_) => false,
-                // This reply also answers the chunks of a deposed leader, but then carries a vote for another.
+                // A deposed leader's chunk gets this response too. It carries this voter's own vote, which then names
+                // another leader.
                 RaftResponse::ChunkReceived(own) => own.candidate == vote.candidate,
                 _ => true,
             };
@@ -247,9 +256,11 @@ impl Replica {
         Ok(Response::Raft(response))
     }
 
-    /// Writes the first log entry. That names the same voters on every founder, so repeating it is safe.
+    /// Writes the first log entry. It lists the group's first voters and is the same on each of them, so repeating
+    /// this is safe.
     pub(super) async fn initialize(&self) -> Reply {
         match self.raft.initialize(self.spec.founders.clone()).await {
+            // `NotAllowed` means that this voter is already initialized.
             Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(Response::Done),
             Err(error) => Err(LockError::Refused(error.to_string())),
         }
@@ -280,6 +291,7 @@ impl Replica {
         self.queues
             .keep(&name, &holder, RETURN_TIMEOUT * self.timing.scale);
 
+        // The current holder may always repeat its claim, as it does if the reply was lost.
         let may_claim = |state: &State| {
             state.table.holder(&name) == Some(holder.as_str())
                 || self.queues.is_next(&name, &holder)
@@ -289,7 +301,7 @@ impl Replica {
             // from the table instead.
             self.prepare_read(Instant::now()).await?;
 
-            // A refusal names the holder, so the first waiter gets a moment to take a free lock.
+            // A refusal must name the holder, but the lock may be free. The first waiter then gets a moment to take it.
             let is_settled = |state: &State| state.table.get(&name).is_some() || may_claim(state);
             let _ = timeout(CLAIM_TIMEOUT, self.machine.wait_for_lock(&name, is_settled)).await;
             let state = self.machine.state();
@@ -302,6 +314,7 @@ impl Replica {
 
         // Either it is this claim's turn, or the first waiter has missed its own.
         let outcome = self.propose(Command::Acquire(claim)).await?;
+        // Only a claim that has lost to another goes on waiting.
         if !matches!(outcome, Outcome::Held(_)) {
             self.queues.leave(&name, &holder);
         }
@@ -312,8 +325,9 @@ impl Replica {
     pub(super) async fn await_turn(&self, name: &str, holder: &str, wait: Duration) -> Reply {
         self.leadership().ok_or(LockError::NotExecuted)?;
         let arrived = Instant::now();
-        let pause = RETURN_TIMEOUT * self.timing.scale;
-        let mut presence = self.queues.join(name, holder, pause)?;
+        // `presence` keeps the waiter's place during this request, and for its `grace` afterwards.
+        let grace = RETURN_TIMEOUT * self.timing.scale;
+        let mut presence = self.queues.join(name, holder, grace)?;
         let has_turn = |state: &State| match state.table.holder(name) {
             Some(current) => current == holder,
             None => self.queues.is_next(name, holder),
@@ -351,7 +365,8 @@ impl Replica {
         }
     }
 
-    /// The error for a table that the leader has not opened yet.
+    /// The error for a *closed* table, which grants nothing yet. The leader of a new group opens it at once, so a retry
+    /// succeeds. A group that replaces a lost one first waits until the old leases have ended.
     fn closed(&self) -> LockError {
         match self.spec.replaces {
             Some(_) => LockError::Recovering,

@@ -1,4 +1,5 @@
-//! Translates between openraft's calls and our messages.
+//! Translates between openraft's calls and our messages, for the *voters*: the nodes of the Raft group that grants
+//! locks. `Client` sends the calls, and `serve` receives them.
 
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
@@ -25,7 +26,7 @@ use crate::daemon::locks::store::machine::Machine;
 use crate::daemon::locks::transport::{Transport, call};
 use crate::util::mutex::locked;
 
-/// The pause after a failed call, which openraft repeats at once.
+/// The pause after a failed call. openraft would otherwise repeat it in a busy loop.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 pub(super) type Raft = openraft::Raft<Types, Machine>;
@@ -54,8 +55,10 @@ impl RaftNetworkFactory<Types> for Network {
 }
 
 impl Client {
-    /// Sends `request`, and returns `None` if it fails. The call may take all of openraft's hard timeout, because that
-    /// is the limit against which the voters judge their latency.
+    /// Sends `request`, and returns `None` if it fails.
+    ///
+    /// openraft suggests giving up at a shorter, soft timeout. This waits for the hard one, because the voters regard
+    /// any round trip below that as fast enough for a leader.
     async fn call(&self, request: RaftRequest, option: &RPCOption) -> Option<RaftResponse> {
         let Network {
             group,
@@ -63,7 +66,7 @@ impl Client {
             contacts,
         } = self.network.clone();
         let attempt = async {
-            // An impaired leader resigns by falling silent, so that the others elect another.
+            // A leader that is slow or hard to reach *yields*: it falls silent, so that the others elect another.
             let is_yielding = locked(&contacts).is_yielding;
             if !is_yielding
                 && let Ok(Response::Raft(response)) =
@@ -123,6 +126,7 @@ impl RaftNetworkV2<Types> for Client {
             successor: None,
         };
         match self.call(request, &option).await {
+            // The outer `Result` tells whether the follower has answered, and the inner one whether it has accepted.
             Some(RaftResponse::Appended) => Ok(Ok(last)),
             Some(RaftResponse::AppendedUpTo(last)) => Ok(Ok(last.map(Into::into))),
             Some(RaftResponse::Conflict) if let Some(log_id) = previous => {
@@ -170,6 +174,7 @@ impl RaftNetworkV2<Types> for Client {
                 closed = &mut cancel => return Err(closed.into()),
                 response = self.call(request, &option) => response,
             };
+            // Any other response, such as `ChunkUnexpected`, fails the whole transfer.
             let Some(RaftResponse::ChunkReceived(received)) = response else {
                 return Err(unanswered().into());
             };
@@ -189,6 +194,7 @@ pub(super) async fn serve(
     download: &Download,
     request: RaftRequest,
 ) -> Result<RaftResponse, LockError> {
+    // These calls to openraft fail only if it has stopped.
     fn stopped<E>(_: E) -> LockError {
         LockError::OutcomeUnknown
     }
@@ -217,7 +223,7 @@ pub(super) async fn serve(
             ..
         } => {
             let rpc = TransferLeaderRequest::new(vote.into(), voter, last.map(Into::into));
-            // A refusal leaves the choice to an ordinary election.
+            // If this voter refuses the transfer, an ordinary election chooses the next leader.
             let _ = raft.handle_transfer_leader(rpc).await.map_err(stopped)?;
             RaftResponse::Appended
         }

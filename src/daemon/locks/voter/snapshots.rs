@@ -1,4 +1,4 @@
-//! Cuts a snapshot into messages, and puts it together again.
+//! Cuts a Raft snapshot of the lock table into messages, and puts it together again.
 
 use std::sync::Mutex;
 
@@ -43,11 +43,13 @@ impl Download {
     /// Adds a chunk of the snapshot `id`. A sender that got no answer may repeat one.
     pub(super) fn add(&self, id: &str, offset: u64, chunk: &[u8], is_last: bool) -> Progress {
         let (current, bytes) = &mut *locked(&self.0);
+        // Nothing of another snapshot has arrived yet, so only its first chunk is accepted, and replaces the download.
         let received = if current == id { bytes.len() } else { 0 };
         let Some(offset) = usize::try_from(offset).ok().filter(|at| *at <= received) else {
             return Progress::Gap;
         };
         id.clone_into(current);
+        // This discards the earlier copy of a repeated chunk, or all bytes of the previous snapshot.
         bytes.truncate(offset);
         bytes.extend(chunk);
         if is_last {
