@@ -1,4 +1,4 @@
-//! The fuzzing entry point: runs the request parsers on one input.
+//! The fuzzing entry point: runs the parsers of the HTTP API on one input, whatever route it names.
 
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ use crate::daemon::http::routes::services::registration::ServiceBody;
 #[doc(hidden)]
 #[must_use]
 pub fn read_untrusted(request: &[u8]) -> Vec<u16> {
-    let (head, body) = split(request);
+    let (head, body) = split_head_and_body(request);
     let Some(request) = request_of(head) else {
         return Vec::new();
     };
@@ -51,7 +51,7 @@ pub fn read_untrusted(request: &[u8]) -> Vec<u16> {
     refusals.map(|error| error.into_answer().status).collect()
 }
 
-fn split(request: &[u8]) -> (&[u8], &[u8]) {
+fn split_head_and_body(request: &[u8]) -> (&[u8], &[u8]) {
     let end = request.windows(2).position(|pair| pair == b"\n\n");
     match end {
         Some(end) => (&request[..end], &request[end + 2..]),
@@ -95,13 +95,14 @@ fn read_query(request: &Request) -> Vec<Result<(), ApiError>> {
 }
 
 fn read_body(body: &[u8]) -> Vec<Result<(), ApiError>> {
+    let has_idempotency_key = true;
     let event = |body: EventBody| payload(body.payload, body.payload_base64).map(drop);
     let service = |body: ServiceBody| body.into_definition("web".into(), None);
     vec![
         parse::<TagsBody>(body).map(drop),
         parse(body).and_then(service).map(drop),
         parse::<QueryBody>(body)
-            .and_then(|body| body.into_query(true))
+            .and_then(|body| body.into_query(has_idempotency_key))
             .and_then(|(_, patterns)| matching(&[], &patterns, &meter()).map(drop)),
         parse::<EventBody>(body).and_then(event),
         parse::<JoinBody>(body).and_then(|body| lifecycle::check(&body.addresses)),

@@ -49,14 +49,15 @@ pub(crate) struct Subsystems {
 /// An agent's API that is not served yet.
 pub(crate) struct Api {
     listener: Listener,
+    /// The state of all routes. It includes `app`, the part that the read-only routes need.
     agent: Agent,
     app: App,
-    /// Dropping this ends the blocking queries.
+    /// Dropping this ends the blocking queries, which are the requests that wait for a change.
     stopper: watch::Sender<()>,
 }
 
 impl Api {
-    /// Prepares to serve the `arriving` sockets.
+    /// Prepares to serve the listening sockets. There are none at first: all of them come through `arriving`.
     pub(crate) fn new(
         arriving: mpsc::UnboundedReceiver<TcpListener>,
         subsystems: Subsystems,
@@ -138,8 +139,8 @@ impl Api {
                                              shutdown timeout"),
         }
 
-        // Requests with an idempotency key hold a read lock on `working`. This lets them store their results, even if
-        // their clients have disconnected.
+        // A request with an idempotency key keeps running if its client disconnects, and holds a read lock on
+        // `working`. Taking the write lock therefore waits until all such requests have stored their results.
         if tokio::time::timeout(DRAIN_TIMEOUT, working.write())
             .await
             .is_err()

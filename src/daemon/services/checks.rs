@@ -29,14 +29,16 @@ use crate::connector::within;
 use crate::daemon::credentials::redact::without_url_secrets;
 use crate::member::Health;
 
-/// Sent with every request of an HTTP check, so that an agent does not take it for a local client's.
+/// Marks every request of an HTTP check. Whoever registers a check chooses its request, and may aim it at an agent's
+/// API. The mark keeps that request from getting the rights of a local client.
 pub(crate) const MARKER_HEADER: &str = "rumord-check";
-/// The slots that a command takes, where a slot stands for one descriptor. It holds only two, but counts for more
-/// because its processes take memory.
+/// The slots that a command takes, where a slot stands for one file descriptor. A command holds only two descriptors,
+/// but counts for more because its processes take memory.
 const COMMAND_COST: u32 = 8;
 
 impl Check {
-    /// The form of `output` that may leave this host, by gossip or in a log.
+    /// The form of `output` that may leave this host, by gossip or in a log. It lacks the secrets of the URLs in
+    /// the check's definition, which a command or a server may have echoed.
     pub(crate) fn public_output(&self, output: &str) -> String {
         // A TTL report is the service's own text, which no definition can have leaked into.
         if matches!(self.kind, Kind::Ttl(_)) {
@@ -69,7 +71,7 @@ impl Target {
     }
 
     /// Runs the check once. An error or a timeout gives a critical outcome. The outcome does not wait
-    /// for the end of a slow HTTP response, which is returned with it.
+    /// for the end of a slow HTTP response. That response is returned as a `Page`, so that the caller can finish it.
     pub(crate) async fn run(
         &self,
         timeout: Duration,

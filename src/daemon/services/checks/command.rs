@@ -1,9 +1,10 @@
 //! Command checks, with the exit codes of Nagios plugins.
 //!
-//! A command may leave background jobs behind, such as a restarted service. Those of up to four runs may exist at a
-//! time. The jobs of further runs are killed, because a script may abandon a child on every run while its service
-//! hangs. The agent reads and discards their output until it restarts, and systemd ends them when it stops the agent's
-//! unit.
+//! A command may leave background jobs behind, such as a service that it has restarted. The agent lets them run,
+//! and discards their output until it restarts itself. Under systemd, they end when the agent's unit stops.
+//!
+//! A script may also abandon a child on every run while its service hangs. So while four runs of a command still have
+//! jobs, the jobs of its further runs are killed.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -37,9 +38,11 @@ pub(super) async fn run(words: &[String]) -> Result<(Health, String), String> {
         exit = child.wait() => exit,
         () = read_output(&mut pipe, &mut output) => child.wait().await,
     };
+    // Until here, dropping `child` would have killed its whole process group.
     child.detach();
     let drained = timeout(DRAIN_TIMEOUT, read_output(&mut pipe, &mut output)).await;
-    if drained.is_err() || child.group().has_processes() {
+    let is_pipe_still_open = drained.is_err();
+    if is_pipe_still_open || child.group().has_processes() {
         keep_or_kill_jobs(words, child, pipe);
     }
 

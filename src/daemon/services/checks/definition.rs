@@ -34,6 +34,7 @@ pub(crate) struct Check {
     pub(crate) rise: u32,
     /// The consecutive failures that make it critical. At least 1.
     pub(crate) fall: u32,
+    /// The check's instance is deregistered once the check has been critical for this long.
     pub(crate) deregister_after: Option<Duration>,
     /// The bytes that it counts for in the agent's limit on the total size of check definitions.
     pub(crate) size: usize,
@@ -95,7 +96,8 @@ impl CheckSpec {
 
     /// Validates a definition from a settings file, which may have any size.
     pub(crate) fn validate_allowing_commands(mut self) -> Result<Check, InvalidField> {
-        // The URL is requested and saved in its escaped form.
+        // A URL that cannot be sent as it is, such as one with a space, is requested and saved in its escaped form.
+        // One with control characters is not repaired.
         if let Some(url) = &mut self.http
             && (!url.is_ascii() || Url::parse(url).is_none())
             && !url.contains(char::is_control)
@@ -107,8 +109,8 @@ impl CheckSpec {
         Ok(Check {
             kind: self.kind()?,
             initial: self.status.unwrap_or(Health::Critical),
-            rise: count("rise", self.rise)?,
-            fall: count("fall", self.fall)?,
+            rise: count_or_one("rise", self.rise)?,
+            fall: count_or_one("fall", self.fall)?,
             deregister_after: duration("deregister_after", deregister_after, DURATION_MIN)?,
             size: self.size(),
             spec: self,
@@ -131,6 +133,7 @@ impl CheckSpec {
         Ok(())
     }
 
+    /// Fails unless the definition has exactly one target or a TTL.
     fn kind(&self) -> Result<Kind, InvalidField> {
         let interval = duration("interval", self.interval.as_deref(), INTERVAL_MIN)?;
         let timeout = duration("timeout", self.timeout.as_deref(), DURATION_MIN)?;
@@ -207,7 +210,7 @@ impl From<Check> for CheckSpec {
     }
 }
 
-fn count(field: &'static str, value: Option<u32>) -> Result<u32, InvalidField> {
+fn count_or_one(field: &'static str, value: Option<u32>) -> Result<u32, InvalidField> {
     match value {
         Some(0) => Err(InvalidField::new(field, "expected at least 1")),
         _ => Ok(value.unwrap_or(1)),

@@ -79,7 +79,7 @@ impl HttpCheck {
         self.request.url.endpoint()
     }
 
-    /// Leaves the response in `rest` if it is still arriving.
+    /// Returns the health and the output. A response whose body is still arriving is left in `rest`.
     pub(super) async fn run(
         &self,
         limit: Duration,
@@ -130,9 +130,9 @@ impl HttpCheck {
             let url = request.url.join(location.as_bytes());
             let url = url.ok_or_else(|| failure(format!("{code} with an invalid Location")))?;
             redirect(&mut request, code, url);
-            // The redirect's body is read briefly, so that the service gets no broken pipe. It cannot be left to
-            // finish, because a run may hold only one connection. All redirects together may spend half of the timeout
-            // on this.
+            // The redirect's body is read briefly, so that the service gets no broken pipe. Reading cannot go on in the
+            // background, because a run may hold only one connection. The share is so small that all redirects together
+            // spend at most half of the timeout on this.
             let now = Instant::now();
             let share = deadline.duration_since(now) / (2 * REDIRECTS_MAX as u32);
             Page::read(response, now + share).await;
@@ -148,11 +148,13 @@ fn is_html_document(body: &str) -> bool {
         && (text.contains("<html") || text.contains("<!doctype html"))
 }
 
+/// Turns `request` into the one that follows a redirect to `url`.
 fn redirect(request: &mut Request, code: StatusCode, url: Url) {
     if !url.has_same_host(&request.url) {
         // Any configured header may be a credential.
         request.headers.clear();
     }
+    // Only 307 and 308 ask for the same method and body again.
     if !matches!(code.as_u16(), 307 | 308) && request.method != Method::HEAD {
         request.method = Method::GET;
         request.body.clear();

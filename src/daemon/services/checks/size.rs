@@ -1,6 +1,7 @@
 //! Limits on the size of a check that is registered over HTTP.
 //!
-//! A check gets 400 if a field exceeds its limit. Of these limits, only that on `notes` applies in configuration files.
+//! The registration gets status 400 if a field exceeds its limit. The limit on `notes` is the only one that applies in
+//! configuration files too, so `definition.rs` enforces it.
 //!
 //! | Field | Limit |
 //! |---|---|

@@ -28,7 +28,7 @@ const QUICK: Duration = Duration::from_millis(250);
 /// The length of the attempts of a check whose last run got no answer. If it needs longer, it recovers in a full slot.
 const SILENT_ATTEMPT: Duration = Duration::from_secs(1);
 
-/// The slots of all checks. A slot stands for one descriptor.
+/// The slots of all checks. A slot stands for one file descriptor.
 pub(crate) struct CheckSlots {
     full: Semaphore,
     trial: Semaphore,
@@ -56,7 +56,7 @@ pub(crate) struct Demand {
 /// The outcome of a check's latest run.
 #[derive(Clone, Copy)]
 pub(crate) enum History {
-    /// The check is new, or was quick until its latest attempt.
+    /// The check is new, or it used to answer quickly and has had only one attempt abandoned since.
     Unknown,
     /// It succeeded or failed after this time, before its timeout.
     Answered(Duration),
@@ -79,6 +79,8 @@ type Held<'a> = [Option<SemaphorePermit<'a>>; 2];
 impl CheckSlots {
     pub(crate) fn new(descriptors: usize) -> Self {
         let sixteenth = descriptors.clamp(SLOTS_MIN, SLOTS_MAX) / 16;
+        // The quotas leave 2 of the 8 full sixteenths to checks that are not critical, and 1 of the 8 trial sixteenths
+        // to quick checks.
         let share = |sixteenths: usize| Semaphore::new(sixteenths * sixteenth);
         CheckSlots {
             full: share(8),
@@ -92,7 +94,8 @@ impl CheckSlots {
         }
     }
 
-    /// Calls `start` whenever there is a slot, until a run finishes. Waiting is never a failure.
+    /// Calls `start` whenever there is a slot, until a run finishes, and updates the history in `demand`. The wait for
+    /// a slot does not count against the check's timeout.
     pub(crate) async fn run<F: Future>(
         &self,
         demand: &mut Demand,
@@ -118,7 +121,8 @@ impl CheckSlots {
             };
 
             let started = Instant::now();
-            // If its full slot becomes free during an attempt, the run moves there and is never abandoned.
+            // This future completes only if a trial attempt runs out of time. If the check gets its full slot before
+            // that, the run moves there and frees the trial slot.
             let abandoned = async {
                 if is_trial {
                     match timeout(terms.length, &mut full).await {

@@ -39,8 +39,8 @@ struct Configs {
 
 impl TlsFiles {
     fn read(&self, member: &str) -> Result<Configs, CredentialError> {
-        let own = self.certificate.as_deref().zip(self.key.as_deref());
-        let read = |other_name| private_client(self.ca.as_deref(), own, other_name);
+        let client_identity = self.certificate.as_deref().zip(self.key.as_deref());
+        let read = |also_accepted_name| private_client(self.ca.as_deref(), client_identity, also_accepted_name);
         Ok(Configs {
             named: read(None)?,
             unnamed: read(Some(member))?,
@@ -54,6 +54,7 @@ pub(crate) struct Certificates(Option<Arc<Loaded>>);
 
 struct Loaded {
     files: TlsFiles,
+    /// This member's name.
     member: String,
     configs: Mutex<Configs>,
     read_at: Mutex<Instant>,
@@ -82,7 +83,7 @@ impl Certificates {
 }
 
 impl Loaded {
-    /// The current configuration. One caller per interval waits for the files.
+    /// The current configuration. One caller per interval reads the files again, and only that one waits for them.
     async fn config(self: &Arc<Self>, options: &Tls) -> ClientConfig {
         if self.take_turn_to_read() {
             let loaded = Arc::clone(self);
@@ -112,6 +113,7 @@ impl Loaded {
 }
 
 struct Client<'a> {
+    /// `None` if the settings name no files. `options` then handles the handshake alone.
     loaded: Option<&'a Arc<Loaded>>,
     options: &'a Tls,
 }

@@ -3,6 +3,9 @@
 //! A *topic* is a part of the catalog that a blocking query can wait for, such as one service. The directory has one
 //! *row* per member. An update compares a few fields of the members that the snapshot has replaced, and reads only the
 //! tags and instances that have changed.
+//!
+//! An *index* is a number that grows with every change. A blocking query waits until the index of its topic exceeds the
+//! one that its client has. A *position* is a member's place in the table, which is sorted by name.
 
 pub(super) mod postings;
 mod row;
@@ -34,7 +37,7 @@ pub(crate) type Providers = BTreeMap<String, Vec<usize>>;
 pub(crate) struct Directory {
     /// Whether discovery treats suspect members as alive.
     keep_suspects: bool,
-    /// Whether a service or a member that is missing here may exist all the same.
+    /// Whether a service or a member that is missing here may exist all the same, as on a peer that is restarting.
     pub(super) is_partial: bool,
     /// Present once this node has begun to leave.
     pub(super) withdrawn: Option<Arc<Withdrawn>>,
@@ -42,6 +45,7 @@ pub(crate) struct Directory {
     pub(super) doubts: Doubts,
     /// Whether this is the directory of a [`Withdrawn`] table.
     is_withdrawn: bool,
+    /// The latest services of each member, which the node has already read from their metadata.
     cache: ServiceCache,
     /// This node's tags when its zone or region last changed. The rows' distances are measured from there.
     origin: Tags,
@@ -53,10 +57,11 @@ pub(crate) struct Directory {
     /// The position of each row.
     pub(super) positions: Arc<HashMap<NameHash, usize>>,
     pub(super) providers: Providers,
+    /// Finds hosts by their address, health and other properties.
     pub(super) postings: Postings,
     /// Each topic's last change.
     indexes: HashMap<Topic, Change>,
-    /// The topics that are not in `indexes` have not changed since then.
+    /// Stands in for the last change of each topic that is not in `indexes`. Its index is 0 before the first update.
     floor: Change,
     /// The index of the table at the last update.
     table_index: u64,
@@ -100,8 +105,8 @@ impl Directory {
         }
     }
 
-    /// Catches up with `members`, whose table has `index`. If `replaced` is given, the members at all
-    /// other positions are as before. Returns the topics that changed.
+    /// Catches up with `members`, whose table has `index`. If `replaced` is given, only the members at those positions
+    /// may differ. Otherwise any may, and members may have been added or removed. Returns the topics that changed.
     pub(super) fn update(
         &mut self,
         members: &[MemberView],
@@ -135,8 +140,8 @@ impl Directory {
                 );
                 let new = Arc::new(new);
                 let old = std::mem::replace(&mut self.rows[position], Arc::clone(&new));
-                self.withdraw(position, &old, Some((&new, &keys)), &mut changed);
-                self.offer(position, &new, Some((&old, &keys)), &mut changed);
+                self.unlist_provider(position, &old, Some((&new, &keys)), &mut changed);
+                self.list_provider(position, &new, Some((&old, &keys)), &mut changed);
                 self.postings.replace(&old, &new, &keys);
             }
         }
@@ -148,7 +153,8 @@ impl Directory {
     /// Records whether the node knows enough to say that something does not exist. Returns whether that is as before. A
     /// change turns empty results into errors or back, so it counts as a change of every topic.
     pub(super) fn set_authority(&mut self, may_deny: bool, index: u64) -> bool {
-        let is_same = std::mem::replace(&mut self.is_partial, !may_deny) != may_deny;
+        let was_partial = std::mem::replace(&mut self.is_partial, !may_deny);
+        let is_same = was_partial == self.is_partial;
         if !is_same {
             self.floor = self.last_change(Topic::All).next(index, SystemTime::now());
             self.indexes.clear();
@@ -169,7 +175,7 @@ impl Directory {
         self.withdrawn = Some(Arc::new(Withdrawn { members, directory }));
     }
 
-    /// Returns whether this node is among `members`, and has changed its site or its own mark.
+    /// Records this node's site and its own mark, if it is among `members`. Returns whether either has changed.
     fn update_origin<'a>(&mut self, mut members: impl Iterator<Item = &'a MemberView>) -> bool {
         let Some(own) = members.find(|member| member.local) else {
             return false;
@@ -224,7 +230,9 @@ impl Directory {
 
     /// Adds and removes rows so that they have the names of `members`. Both are sorted by name.
     fn realign(&mut self, members: &[MemberView], changed: &mut BTreeSet<Topic>) {
+        // By new position: the member's existing row, or `None` if the member is new.
         let mut kept = vec![None; members.len()];
+        // By old position: the row's new position. The entries of removed rows are never read.
         let mut moved = vec![0; self.rows.len()];
         let mut next = 0;
         for (from, row) in std::mem::take(&mut self.rows).into_iter().enumerate() {
@@ -235,7 +243,7 @@ impl Directory {
                     next = to + 1;
                 }
                 _ => {
-                    self.withdraw(from, &row, None, changed);
+                    self.unlist_provider(from, &row, None, changed);
                     self.postings.remove(&row);
                     Arc::make_mut(&mut self.positions).remove(&row.name.hash());
                 }
@@ -256,7 +264,7 @@ impl Directory {
                     None,
                     &self.cache,
                 );
-                self.offer(position, &row, None, changed);
+                self.list_provider(position, &row, None, changed);
                 self.postings.insert(&row);
                 Arc::make_mut(&mut self.positions).insert(row.name.hash(), position);
                 Arc::new(row)
@@ -265,8 +273,9 @@ impl Directory {
         }
     }
 
-    /// Lists the member at `position` under the services that it has gained.
-    fn offer(
+    /// Lists the member at `position` under the services that it has gained, and adds the affected topics to `changed`.
+    /// `old` is `None` for a new member.
+    fn list_provider(
         &mut self,
         position: usize,
         new: &Row,
@@ -284,8 +293,9 @@ impl Directory {
         }
     }
 
-    /// Removes the member at `position` from the services that it has lost.
-    fn withdraw(
+    /// Removes the member at `position` from the services that it has lost, and adds the affected topics to `changed`.
+    /// `new` is `None` for a removed member.
+    fn unlist_provider(
         &mut self,
         position: usize,
         old: &Row,
@@ -294,6 +304,7 @@ impl Directory {
     ) {
         for instance in old.compare(new, changed) {
             let name = instance.name().to_ascii_lowercase();
+            // The member stays listed if the instance was only redefined, or the service has another one there.
             if new.is_none_or(|(new, _)| !new.services.has_service(&name))
                 && let Some(providers) = self.providers.get_mut(&name)
             {
@@ -309,10 +320,11 @@ impl Directory {
     fn record(&mut self, changed: &BTreeSet<Topic>, index: u64) {
         // The catalog can change while the table's index stays the same, as when a maintenance window ends. The change
         // must still get a higher index than any that clients have.
-        let is_ahead = std::mem::replace(&mut self.table_index, index) == index;
-        let index = index.saturating_add(is_ahead.into());
+        let is_same_index = std::mem::replace(&mut self.table_index, index) == index;
+        let index = index.saturating_add(is_same_index.into());
         let change = self.last_change(Topic::All).next(index, SystemTime::now());
-        // The first update, or too many entries of removed topics, makes all topics count as changed now.
+        // The topics of removed services and members stay in `indexes`. Once there are too many, the map is emptied,
+        // and all topics count as changed now. So they do at the first update.
         let limit = self.rows.len() + self.providers.len() + REMOVED_SCOPES_MAX;
         if self.floor.index == 0 || self.indexes.len() > limit {
             self.indexes.clear();

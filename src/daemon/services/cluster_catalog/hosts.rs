@@ -10,7 +10,7 @@ use super::table::{Host, Instance, ServiceTable};
 use crate::member::{NodeName, Tags};
 use crate::node::MemberView;
 
-/// A view of the members in a snapshot that have not left.
+/// A view of the members in a snapshot that have not left, which are called *hosts*.
 #[derive(Clone, Copy)]
 pub(crate) struct Catalog<'a> {
     pub(crate) cluster: &'a str,
@@ -32,13 +32,16 @@ impl<'a> Deref for Catalog<'a> {
 impl Directory {
     pub(crate) fn new(members: &[MemberView]) -> Self {
         let mut directory = Self::default();
-        directory.update(members, None, 0);
+        let replaced = None;
+        let table_index = 0;
+        directory.update(members, replaced, table_index);
         directory
     }
 }
 
 impl Topic {
-    /// The topic of the host with this name or full name.
+    /// The topic that a blocking query for this host waits on. A *full name* is one that is too long for a member, and
+    /// stands for its shortened form. An invalid name has no topic of its own, so it gets that of the list of hosts.
     pub(crate) fn host(name: &str) -> Self {
         NodeName::shorten(name).map_or(Topic::Hosts, |name| Topic::Host(name.hash()))
     }
@@ -72,7 +75,7 @@ impl<'a> Catalog<'a> {
         }
     }
 
-    /// See [`ServiceTable::withdrawn`].
+    /// The instances that this node's own leave removes, once that has begun. See [`ServiceTable::withdrawn`].
     pub(crate) fn withdrawn(self) -> Option<Self> {
         let table = self.table.withdrawn()?;
         Some(Catalog { table, ..self })
@@ -130,7 +133,7 @@ impl<'a> Host<'a> {
 }
 
 impl<'a> Instance<'a> {
-    /// The version of its definition.
+    /// The version of its definition, which Consul's routes show as `ModifyIndex`.
     pub(crate) fn version(self) -> u64 {
         self.host.versions().of_instance(self.indexed)
     }

@@ -18,10 +18,11 @@ use std::time::Duration;
 
 use crate::util::mutex::locked;
 
-/// The index of the Unix epoch. It must never decrease, because watchers keep their indexes.
+/// The index of the Unix epoch, from which indexes count tenths of a millisecond. No release may lower it, because
+/// watchers keep their indexes.
 pub(super) const EPOCH: u64 = 50_000_000_000_000;
-/// The highest index that is raised. Clients in Lua print only 14 digits exactly, and the scale stays within those
-/// until 2128.
+/// The highest index that is raised. A client with a higher one gets the result's own index at once. Clients in Lua
+/// print only 14 digits exactly, and the scale stays within those until 2128.
 const RAISED_MAX: u64 = 99_999_999_000_000;
 /// A foreign index is raised by up to this much, so that two agents rarely choose the same.
 const RAISE_MAX: u64 = 10_000;
@@ -45,7 +46,7 @@ pub(crate) struct Indexes {
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Held {
     index: u64,
-    /// The holder has seen all changes up to this index. It is 0 for a foreign index.
+    /// The holder has seen all changes up to this index. It is 0 for a foreign index, which proves nothing.
     seen: u64,
 }
 
@@ -53,6 +54,7 @@ impl Indexes {
     /// Interprets a client's `index` for a result that last changed at `current`.
     pub(crate) fn held(&self, index: u64, current: u64) -> Held {
         let seen = find(&locked(&self.issued), index);
+        // The result's own index counts as issued here even if it has been forgotten.
         let seen = seen.unwrap_or(if index == current { index } else { 0 });
         Held { index, seen }
     }
@@ -62,11 +64,14 @@ impl Indexes {
     pub(crate) fn issue(&self, held: Held, current: u64) -> u64 {
         let mut issued = locked(&self.issued);
         let (index, seen) = if held.seen >= current {
+            // The client is up to date, and keeps its index.
             (held.index, held.seen)
         } else if held.index < current || held.index > RAISED_MAX {
             (current, current)
         } else {
-            // Watchers with the same index share the raised one.
+            // The client may lack the result, but would ignore `current`, which is not above its own index. The raise
+            // depends only on that index, so watchers with the same one share the raised one. An index that this agent
+            // has issued needs no random step, and only grows by 1.
             let mut raised = match held.seen {
                 0 => held.index + 1 + self.raises.hash_one(held.index) % RAISE_MAX,
                 _ => held.index + 1,
@@ -98,9 +103,10 @@ fn find(issued: &[HashMap<u64, u64>; 2], index: u64) -> Option<u64> {
 }
 
 impl Held {
-    /// How much of `wait` to block for, if the result last changed at `current`.
+    /// How much of `wait` to block for, if the result last changed at `current`. `None` means to answer at once.
     pub(crate) fn patience(self, current: u64, wait: Duration) -> Option<Duration> {
         match self.seen {
+            // A foreign index that will be raised.
             0 if (current..=RAISED_MAX).contains(&self.index) => Some(wait.min(FOREIGN_WAIT)),
             seen => (seen >= current).then_some(wait),
         }

@@ -7,10 +7,13 @@
 //! member is in *doubt* if it was lost together with most of the cluster. Its instances are then a last resort, unless
 //! connections to them fail.
 //!
-//! When this agent leaves, its instances and those of peers that leave meanwhile are *withdrawn*. It still offers one
-//! if no alive member has another, because its clients keep their last answer. Consul's catalog and `health/state` keep
-//! such an instance. `health/service` without `passing` also keeps it if all others have a warning, because some
-//! clients drop those. The member table and the ring show the leave.
+//! When this agent leaves, its instances and those of peers that leave meanwhile are *withdrawn*. The agent's clients
+//! keep its last answer while it is away, so that answer should not be empty. The agent therefore still offers a
+//! withdrawn instance if no alive member has another of the service.
+//!
+//! Consul's catalog and `health/state` routes keep such an instance. `health/service` without `passing` also keeps it
+//! if all other instances have a warning, because some clients drop those. The member table and the hash ring make no
+//! exception, and show the leave.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -83,7 +86,8 @@ impl<'a> ServiceTable<'a> {
         }
     }
 
-    /// The table in which lookups by service name find only these `providers`, and the withdrawn instances.
+    /// The table in which lookups by service name find only these `providers`, and the withdrawn instances. A filtered
+    /// request thus skips the other members. `None` changes nothing.
     pub(crate) fn narrowed(self, providers: Option<&'a Providers>) -> Self {
         ServiceTable {
             providers: providers.unwrap_or(self.providers),
@@ -184,7 +188,7 @@ impl<'a> ServiceTable<'a> {
         self.host_at(*self.directory.positions.get(&name)?)
     }
 
-    /// The hosts with an address, or the unhealthy ones, in table order.
+    /// The hosts with `property`, in table order. The index records hosts only for addresses and for `Unhealthy`.
     pub(crate) fn hosts_with(
         self,
         property: Property<'_>,
@@ -238,7 +242,8 @@ impl<'a> ServiceTable<'a> {
     }
 }
 
-/// The providers among `hosts`, which are in table order, of one `service` or of all.
+/// The argument for `narrowed` that limits a table to `hosts`, which are in table order. Given a `service`, it lists
+/// all of them under that name. Otherwise it lists each under the services that it runs.
 pub(crate) fn providers_among<'a>(
     hosts: impl IntoIterator<Item = Host<'a>>,
     service: Option<&str>,
@@ -273,7 +278,8 @@ fn count_read() {
     READS.set(READS.get() + 1);
 }
 
-/// The instances that monitoring counts as healthy, out of the `candidates` of one service.
+/// The instances that monitoring counts as healthy, out of the `candidates` of one service: the available ones, or
+/// else those on suspect members.
 pub(crate) fn routable<'a>(
     candidates: impl IntoIterator<Item = Instance<'a>>,
 ) -> Vec<Instance<'a>> {
@@ -284,7 +290,8 @@ pub(crate) fn routable<'a>(
     )
 }
 
-/// Removes the withdrawn instances from the `candidates` of one service, if a confirmed instance replaces them.
+/// Removes the withdrawn instances from the `candidates` of one service, if a healthy instance on an alive member
+/// replaces them.
 pub(crate) fn drop_replaced(candidates: &mut Vec<Instance<'_>>) {
     if candidates
         .iter()
@@ -338,6 +345,8 @@ impl<'a> Host<'a> {
             && doubt.rules_out(indexed.socket_address(self.ip))
         {
             self.status = Status::Dead;
+            // If this node has lost all of its peers, its own network may be down, and the failed connections prove
+            // nothing. The instance then keeps the lowest tier instead of none.
             self.tier = doubt.is_hidden.then_some(Tier::Hidden);
         }
         Instance {
@@ -389,6 +398,7 @@ impl Candidate for Instance<'_> {
 }
 
 impl<'a> Instance<'a> {
+    /// The reason of an instance that was offered under a lock, once a later holder offers its own.
     pub(crate) const SUPERSEDED: &'static str = "its lock has passed to a later holder";
 
     pub(crate) fn key(&self) -> InstanceKey {
@@ -430,6 +440,7 @@ impl<'a> Instance<'a> {
                     self.evidence()
                 )
             }
+            // The member table does not say dead yet. `Host::instance` has, because connections have failed.
             Status::Dead if self.host.member.status.is_active() => {
                 "the member is missing, and the address accepts no connection".into()
             }
@@ -443,6 +454,7 @@ impl<'a> Instance<'a> {
             .then(|| self.indexed.drain_note())?
     }
 
+    /// Whether its checks are in a worse state than its member.
     fn is_decided_by_check(&self) -> bool {
         self.check_health() > self.host.health()
     }

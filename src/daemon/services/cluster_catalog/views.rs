@@ -1,8 +1,10 @@
 //! Keeps the directory in step with the node's snapshots, and wakes the watchers of what changed.
 //!
 //! A snapshot is an immutable copy of the member table, and the directory indexes its services. A *watcher* is a
-//! blocking query. An update reads only the changed members, unless members were added or removed or their measurements
-//! were refreshed. Instances are decoded on demand, and every read first brings the directory up to date.
+//! blocking query, which waits for a change of one *topic*, such as a service.
+//!
+//! An update reads only the changed members, unless members were added or removed or their measurements were
+//! refreshed. Instances are decoded on demand, and every read first brings the directory up to date.
 
 mod watcher;
 
@@ -27,12 +29,15 @@ pub(crate) struct View {
 
 /// The source of views for one node.
 pub(crate) struct Views {
+    /// The latest services of each member, which the node has already read from their metadata.
     pub(crate) cache: ServiceCache,
+    /// The values of `X-Consul-Index` that this agent has sent.
     pub(crate) consul_indexes: super::indexes::Indexes,
     /// Tells the node which changes the watchers are waiting for.
     interests: Interests,
     state: Mutex<State>,
-    /// Notified when the directory is updated. An agent that is never asked builds none.
+    /// Starts the task `follow`, which keeps the directory up to date, at the first read. An agent that is never asked
+    /// thus builds no directory.
     used: Notify,
 }
 
@@ -44,8 +49,9 @@ struct State {
     cursor: RowCursor,
     directory: Arc<Directory>,
     watchers: HashMap<Topic, watch::Sender<()>>,
+    /// Whether the node has stopped, so that no more changes will come.
     has_stopped: bool,
-    /// The last time that a watcher was woken.
+    /// The last time that a watcher was woken. A leaving agent gives that client time to read the catalog again.
     woken_at: Option<Instant>,
 }
 
@@ -95,12 +101,14 @@ impl State {
         self.snapshot = Arc::downgrade(snapshot);
         let replaced = self.cursor.advance(snapshot);
         let directory = Arc::make_mut(&mut self.directory);
+        // While this node leaves, lookups fall back on the instances that its leave has removed.
         if let Some(rows) = snapshot.rows_before_leave() {
             directory.set_withdrawn(rows);
         }
         directory.doubts = Arc::clone(&snapshot.authority.doubts);
         let changed = directory.update(&snapshot.members, replaced, snapshot.index);
-        let is_same_view = directory.set_authority(snapshot.may_deny(), snapshot.index);
+        // `may_deny` means that the table is complete enough to say that a service does not exist.
+        let is_same_completeness = directory.set_authority(snapshot.may_deny(), snapshot.index);
 
         let mut has_woken = false;
         let wake = |watchers: &watch::Sender<()>| {
@@ -108,7 +116,7 @@ impl State {
             has_woken = true;
         };
         // If the node cannot answer, or its table has become complete or incomplete, any query's result may change.
-        if snapshot.may_answer() && is_same_view {
+        if snapshot.may_answer() && is_same_completeness {
             changed
                 .iter()
                 .filter_map(|topic| self.watchers.get(topic))

@@ -20,12 +20,13 @@ pub(crate) struct Definition {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Definitions {
     pub(crate) services: Vec<Definition>,
-    /// The lower-case IDs of the form `NAME-PORT` that the agent has chosen.
+    /// The lower-case IDs of the form `NAME-PORT` that the agent has chosen, because several instances share a name.
     pub(crate) numbered: BTreeSet<String>,
     /// Separately defined checks, each with the ID of its instance or `None` for the node.
     pub(crate) checks: Vec<(Option<String>, Check)>,
-    /// The lower-case IDs of the instances for which a check is defined but unusable, and the external ones. Such an
-    /// instance is critical while it has no check, instead of always passing.
+    /// The lower-case IDs of the instances that the settings meant to have a check, but that may lack one: either its
+    /// definition is unusable, or the instance is `external` and a client can displace the check. Such an instance is
+    /// critical while it has no check, instead of always passing.
     pub(crate) with_skipped_checks: BTreeSet<String>,
     /// The *external* instances: those for which the settings define checks, but which a client has to register. Each
     /// lower-case ID maps to the file of such a check.
@@ -87,7 +88,7 @@ impl ServiceSpec {
             },
             ..ServiceInstance::new(self.name, self.port)
         };
-        // Consul's clients have always seen the tags of a native service as its meta too.
+        // Without a `meta` table, Consul's clients see the tags, as keys and values, in the instance's meta too.
         instance.meta = self
             .meta
             .or_else(|| Some(instance.to_service()?.tags))
@@ -185,7 +186,7 @@ impl Definitions {
         by_key
     }
 
-    /// Maps each check's ID to the lower-case ID of its instance.
+    /// Maps each check's ID to the lower-case ID of its instance, or to `None` for a check of the node.
     pub(super) fn check_owners(&self) -> BTreeMap<String, Option<String>> {
         let nested = self.services.iter().flat_map(|service| {
             service

@@ -14,7 +14,7 @@ use super::state::State;
 use super::state::changes::Author;
 use crate::node::{DescribeError, Described, Expected, RegisterError};
 
-/// The condition under which a resource may be changed.
+/// The condition under which a resource may be changed, as in an `If-Match` header.
 #[derive(Clone)]
 pub(crate) struct Precondition {
     /// The condition holds if the instance's definition has one of these digests, which are its ETags.
@@ -44,21 +44,26 @@ pub(super) type Share = Option<Arc<OwnedSemaphorePermit>>;
 pub(super) enum Kind {
     /// It is refused unless it can be saved.
     Addition,
-    /// A registration that has not asked to be saved. It counts as an addition if it changes a saved instance, unless
-    /// it comes from the library: a restarted program must be able to replace its saved predecessor while the disk
-    /// fails. If that change is lost, the program's next TTL report is refused, and it registers again.
+    /// A registration that has not asked to be persistent. It counts as an addition if it changes a persistent
+    /// instance.
+    ///
+    /// A program that registers through the library is exempt, because after its restart it must be able to replace
+    /// its old instance even while the disk fails. If that change is lost, the program's next TTL report is refused,
+    /// and it registers again.
     Replacement,
-    /// It is saved afterwards, but waits behind any addition of the same keys.
+    /// It takes effect first and is saved afterwards, but waits behind any addition of the same keys.
     Update,
-    /// It waits for an addition only if it cannot apply before that. Repeating it must be harmless.
+    /// It overtakes an addition of the same keys, and waits only if it cannot apply without that, like the first report
+    /// for a new check. Repeating it must be harmless.
     Drain,
     /// It concerns the instance of a lock's holder, which is never saved.
     Lease,
 }
 
-/// A change that takes effect only if it can be applied and published.
+/// A change that takes effect only if it can be applied and the node accepts it into its gossiped metadata.
 pub(super) struct Edit {
     pub(super) kind: Kind,
+    /// The instances, checks and tags that it concerns.
     pub(super) keys: Keys,
     /// The ID of the instance that the request is about, with its precondition.
     pub(super) subject: Option<(String, Precondition)>,
@@ -71,6 +76,7 @@ pub(super) struct Edit {
 
 /// The result of an edit.
 pub(crate) struct Edited {
+    /// The effect on the node's metadata, and the new version of that.
     pub(crate) described: Described,
     /// The new digest of the instance that it was about.
     pub(crate) digest: Option<u64>,
@@ -111,6 +117,7 @@ impl Edit {
             // An error means that it does not apply to the result of this edit.
             let _ = drain(&mut next);
         }
+        // The budget limits the total size of the check definitions.
         next.check_budget(state)?;
         let Some((id, Precondition { digests, expected })) = &self.subject else {
             return Ok((next, Expected::Any));
@@ -125,8 +132,10 @@ impl Edit {
         let exists = state.instances.contains_key(&id.to_ascii_lowercase());
         // The conditions that the registry can already refute fail here. The node checks the others.
         let error = match expected {
+            // No digest has matched, and the client has named no version of the metadata that still could.
             Expected::OneOf(versions) if versions.is_empty() => DescribeError::Stale,
             Expected::Absent if exists => DescribeError::Exists,
+            // A program that embeds the node can register instances of which the registry knows nothing.
             Expected::Present if !exists && state.has_all_instances => DescribeError::Missing,
             _ => return Ok((next, expected.clone())),
         };

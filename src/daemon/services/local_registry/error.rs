@@ -40,7 +40,8 @@ pub(crate) enum RegistryError {
     /// The disk is full, and the space that was reserved for that case could not take the state either.
     #[error("cannot write {} (the disk is full); free some space", path.display())]
     NoRoom { path: PathBuf },
-    /// A drain or a maintenance window, named by the first field, has found no room on the disk.
+    /// A change that takes instances out of traffic has found no room on the disk. The first field names it: "drain" or
+    /// "maintenance window".
     #[error("the {0} is in effect, but a restart would end it: {1}, and repeat the request")]
     UnsavedDrain(&'static str, Arc<RegistryError>),
     #[error("the disk of the data directory is not responding; check it and register again")]

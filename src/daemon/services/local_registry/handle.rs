@@ -1,8 +1,13 @@
 //! The operations of the registry.
 //!
 //! Each operation is a request to the one task that owns the state. The `bytes` of a request count against the bounded
-//! *mailbox* in which it waits, and are `None` for the agent's own requests. `Kind` says how an edit depends on the
-//! disk: `Kind::Drain` covers every change that must not wait for it.
+//! *mailbox* in which it waits, and are `None` for the agent's own requests.
+//!
+//! An edit's `Kind` says how it depends on the disk. A *drain* takes instances out of traffic, so it must not wait for
+//! the disk. `Kind::Drain` also covers the other changes that must not, such as TTL reports.
+//!
+//! An `Origin` says how long a registration lasts: a *persistent* one until it is removed, and a *transient* one until
+//! a leave or a reboot at the latest.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,13 +49,14 @@ pub(crate) struct Registry {
     updates: Mailbox,
     /// Limits the instances and checks that this handle may change.
     pub(super) scopes: Scopes,
+    /// Records a client's changes in the history. `None` in the agent's own handle.
     author: Option<Author>,
 }
 
 /// The options of [`Registry::register`].
 pub(crate) struct Registration {
-    /// How long the registration lasts. With `None`, an instance that is persistent or unchanged keeps its origin, and
-    /// any other is transient.
+    /// How long the registration lasts. With `None` it is transient, except that an existing instance keeps its origin
+    /// if it is persistent, or if it is unchanged and `keep_checks` is set.
     pub(crate) origin: Option<Origin>,
     /// Keeps the instance's existing checks that the definition omits.
     pub(crate) keep_checks: bool,
@@ -58,6 +64,7 @@ pub(crate) struct Registration {
 }
 
 impl Registry {
+    /// Starts the task that owns the state. `publish` puts changes into the node's metadata, which gossip spreads.
     pub(crate) fn start(
         restored: Restored,
         certificates: Certificates,
@@ -101,7 +108,7 @@ impl Registry {
             .await
     }
 
-    /// The definition of an instance, and the digest of its registration.
+    /// The definition of an instance, and the digest of its registration, which serves as its ETag.
     pub(crate) async fn instance(
         &self,
         id: &str,
@@ -216,7 +223,7 @@ impl Registry {
         self.submit(Some(id.len()), edit).await.map(drop)
     }
 
-    /// Puts the instance `service`, or the node, into maintenance. No `reason` ends it.
+    /// Puts the instance `service`, or the node, into maintenance. If `reason` is `None`, it ends the maintenance.
     pub(crate) async fn set_maintenance(
         &self,
         service: Option<String>,
@@ -278,15 +285,16 @@ impl Registry {
         let _ = self.save_own(node, copy).await;
     }
 
-    /// Saves the current maintenance window of `node`, or its absence. Fails like a drain if it finds no room.
+    /// Saves the current maintenance window of `node`, or its absence. Fails if the disk has no room for it.
     pub(crate) async fn save_window(&self, node: &Node) -> Result<(), RegistryError> {
         let written = self.save_own(node, |state, own| state.window = Window::of(own));
         require_room("maintenance window", written.await)
     }
 
+    /// Lets `copy` bring a part of this node's own member entry into the state, and waits a moment for the write.
     async fn save_own(&self, node: &Node, copy: fn(&mut State, &MemberView)) -> Written {
         let node = node.clone();
-        // The owner reads the member, so that concurrent requests cannot save an older version last.
+        // The owning task reads the member, so that concurrent requests cannot save an older version last.
         let saving = self.note(move |state| {
             let snapshot = node.snapshot();
             if let Some(own) = snapshot.member(snapshot.local.as_str()) {
@@ -302,7 +310,8 @@ impl Registry {
         await_write(saving, FLUSH_TIMEOUT).await
     }
 
-    /// Records that a signal is stopping the agent, in case the process is killed meanwhile. Does not wait for the disk.
+    /// Records that a signal is stopping the agent. It may stop the services too, which the next start must know even
+    /// if this process is killed before its last save. Does not wait for the disk.
     pub(crate) async fn note_termination(&self) {
         self.note(|state| state.is_terminated = true).await;
     }
@@ -330,7 +339,8 @@ impl Registry {
         self.updates.ask(None, request).await.ok()?
     }
 
-    /// Applies the differences between the `old` and `new` settings, and restores what is missing.
+    /// Applies the differences between the `old` and `new` settings, and restores the configured instances and checks
+    /// that were removed over the API.
     pub(crate) async fn reload(
         &self,
         old: Definitions,
@@ -393,7 +403,7 @@ fn require_room(change: &'static str, written: Written) -> Result<(), RegistryEr
     }
 }
 
-/// Fails for the check of a lease, which clients must not change.
+/// Fails for the check that ties an instance to a lock's lease. Only the agent may change that.
 fn refuse_lease_check(id: &str) -> Result<(), RegistryError> {
     (!id.starts_with(Lease::CHECK_PREFIX)).ok_or_else(|| RegistryError::Leased(id.to_owned()))
 }

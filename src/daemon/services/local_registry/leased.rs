@@ -1,6 +1,7 @@
 //! Instances that are offered only while their client holds a lock.
 //!
-//! Such an instance has a TTL check that deregisters it. Only the agent feeds that check, when the voters have
+//! A lock is granted for a limited time, its *lease*, by a majority of the members that vote on locks. The instance has
+//! a TTL check that deregisters it when the lease ends. Only the agent renews that check, after the voters have
 //! confirmed the lease, so a client's delayed request cannot extend it. Nothing about the instance is saved, and no
 //! change of it waits for the disk.
 
@@ -28,6 +29,7 @@ const SPREAD_TIMEOUT: Duration = Duration::from_millis(500);
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct LeaseId {
     pub(crate) lock: String,
+    /// The fencing token, which is higher for each later grant.
     pub(crate) token: u64,
 }
 
@@ -55,7 +57,8 @@ impl Registry {
         self.read(None, check).await?
     }
 
-    /// Offers an instance until `deadline`, if `is_held` still holds when its turn comes.
+    /// Offers an instance until `deadline`, unless the lease has ended while this edit waited in the registry's queue.
+    /// `is_held` tells whether the client still has the lock.
     pub(crate) async fn offer(
         &self,
         lease: LeaseId,
@@ -106,8 +109,8 @@ impl Registry {
         .await;
     }
 
-    /// Deregisters the instances whose `keys` the function finds. It then waits a moment for the members to learn of
-    /// that, so that they do not learn of the next holder first.
+    /// Deregisters the instances whose lower-case IDs `keys` returns. It then waits a moment for the members to learn
+    /// of that, so that they do not learn of the next holder first.
     async fn withdraw_all(
         &self,
         node: &Node,
@@ -128,7 +131,8 @@ impl Registry {
 }
 
 impl State {
-    /// Whether lookups omit all instances of this member.
+    /// Whether lookups omit all instances of this member: it is in maintenance, either open-ended or for a window that
+    /// has not ended, or a check of the node itself is critical.
     fn is_out_of_traffic(&self) -> bool {
         let mut node_checks = self.checks.of(None).into_iter();
         self.maintenance.is_some()
@@ -139,8 +143,8 @@ impl State {
             || node_checks.any(|(_, check)| check.status == Health::Critical)
     }
 
-    /// Fails unless the client may offer this instance. It may replace only the instance of an earlier holder of its
-    /// lock.
+    /// Fails unless the client may offer this instance. If the ID is in use, that instance must have been offered under
+    /// the same lock, by this holder or an earlier one.
     fn may_offer(
         &self,
         scopes: &Scopes,
@@ -158,8 +162,8 @@ impl State {
         let checks = self.checks.of(Some(&key)).into_iter();
         let leased = checks.filter(|(_, check)| check.origin == Origin::Leased);
         let lease = Lease::among(leased.map(|(id, _)| id.as_str()));
-        let is_own = lease.is_some_and(|lease| lease.lock == lock);
-        (is_own || !self.instances.contains_key(&key))
+        let is_of_same_lock = lease.is_some_and(|lease| lease.lock == lock);
+        (is_of_same_lock || !self.instances.contains_key(&key))
             .ok_or_else(|| RegistryError::InstanceInUse(definition.instance.id.clone()))
     }
 
@@ -172,14 +176,16 @@ impl State {
     ) -> Result<(), RegistryError> {
         let id = lease.check_id();
         let instance = &definition.instance.id;
-        if !self
+        // The check's ID includes the token, and `expires` is cleared when the TTL passes.
+        let is_renewal = self
             .checks
             .get(&id)
-            .is_some_and(|check| check.expires.is_some())
-        {
+            .is_some_and(|check| check.expires.is_some());
+        if !is_renewal {
             // The results of an earlier holder's checks do not count.
             self.deregister(instance);
-            self.register(definition, Origin::Leased, false)?;
+            let keep_checks = false;
+            self.register(definition, Origin::Leased, keep_checks)?;
             // The TTL is a placeholder, which the deadline replaces below. Once that passes, the instance is removed at
             // once.
             let spec = CheckSpec {

@@ -2,7 +2,8 @@
 //!
 //! To *publish* is to put a change into the node's metadata, which gossip spreads. An *addition* is a registration that
 //! must be on disk before it takes effect. A *drain* takes an instance out of traffic, and never waits for the disk.
-//! The *keys* of an edit are the instances and checks that it concerns.
+//! The *keys* of an edit are the instances and checks that it concerns. A *report* is a service's own update of its
+//! TTL check.
 
 pub(super) mod mailbox;
 mod runners;
@@ -40,6 +41,7 @@ struct Owner {
     /// The lists of instances that readers share, until `state` changes.
     listings: BTreeMap<Output, Arc<ServiceSet>>,
     publish: Publish,
+    /// The tasks that run the periodic checks.
     runners: Runners,
     /// `None` without a data directory.
     saver: Option<Saver>,
@@ -66,7 +68,8 @@ enum Save {
     Later,
 }
 
-/// Serves the inbox until it closes. The node must have started with `restored`.
+/// Serves the inbox until it closes. The node must have started with the instances of `restored` in its metadata, so
+/// they count as published.
 pub(super) async fn run(
     restored: Restored,
     certificates: Certificates,
@@ -86,6 +89,7 @@ pub(super) async fn run(
     owner.runners.update(&owner.state);
 
     loop {
+        // The next time at which a TTL passes or a critical instance is deregistered.
         let deadline = owner.state.next_deadline();
         let mut runs = Vec::new();
         tokio::select! {
@@ -165,7 +169,8 @@ impl Owner {
                 let mut result = self.apply(&edit, next, expected).await;
                 if let (Ok(edited), Some(saver)) = (&mut result, &mut self.saver) {
                     saver.note_overtaker(&edit, &reply.share);
-                    // It changes the result of the waiting edits, even if it has found nothing to change yet.
+                    // The drain may have found nothing to change yet, as when it removes an instance whose registration
+                    // still waits. It is repeated after the waiting edits, so it counts as a change.
                     edited.described.outcome = MetadataOutcome::Changed;
                 }
                 (result, Save::Now)
@@ -184,18 +189,20 @@ impl Owner {
             (Ok((next, expected)), true) if edit.kind == Kind::Drain => {
                 return Decision::Overtake(next, expected);
             }
-            // An edit that fails now may succeed after the earlier one.
+            // Even an edit whose preview fails waits, because it may succeed after the earlier one.
             (_, true) => return Decision::Wait,
             (Err(error), false) => return Decision::Refuse(error),
             (Ok(preview), false) => preview,
         };
+        // Without a data directory there is no disk to wait for, and the instance of a lock's holder is never saved.
         let saver = match &self.saver {
             Some(saver) if edit.kind != Kind::Lease => saver,
             _ => return Decision::Apply(next, expected, Save::Later),
         };
 
         let changes = Change::between(&self.state, &next);
-        // A program that registers through the library restores a lost registration by itself, so it need not wait.
+        // A replacement is a registration that has not asked to be persistent, but may change an instance that is. A
+        // program that registers through the library restores a lost registration by itself, so it need not wait.
         let is_addition = match edit.kind {
             Kind::Addition => true,
             Kind::Replacement => !next.adds_program_to(&self.state),
@@ -232,7 +239,8 @@ impl Owner {
         }
     }
 
-    /// Applies an addition that is on disk. If it is refused after all, the state is saved again.
+    /// Applies an addition that is on disk. If it is refused after all, the state is saved at once to take it off the
+    /// disk again.
     async fn apply_written(&mut self, edit: &Edit, reply: Reply<Edited>) {
         let result = match edit.preview(&self.state) {
             Ok((next, expected)) => self.apply(edit, next, expected).await,
@@ -263,7 +271,8 @@ impl Owner {
             .as_ref()
             .is_some_and(|key| self.state.withheld.contains(key))
         {
-            // The node did not know the instance, because it had not fitted into the metadata. It existed all the same.
+            // The instance had not fitted into the metadata, so the node takes it for new or absent. It existed in the
+            // registry, though, so for the client it has changed.
             described.outcome = MetadataOutcome::Changed;
         }
         next.mark_published();
@@ -271,6 +280,7 @@ impl Owner {
             changes::warn_of_lost_checks(&self.state, &next, key);
         }
         if let Some(author) = &edit.author {
+            // This records a client's edit in the history.
             changes::report(&self.state, &next, author);
         }
         self.state = next;

@@ -4,20 +4,24 @@
 //! `docs/reference/restarts.md` lists what survives each kind of stop. A restart that the agent has announced to its
 //! peers keeps everything even if the boot id changes, because a pod may have moved to another host.
 //!
-//! A stop may have ended the services too, if a signal asked for it or if process 1 has changed, as in a restarted
-//! container. Nobody would then remove what the former programs had set. In that case the agent restores only the
-//! transient state that corrects itself: the checks of instances, the instances that have a check, and the maintenance
-//! window.
+//! The services may have stopped together with the agent: if a signal stopped it, or if process 1 has changed, as in a
+//! restarted container. Nobody would then remove what those programs had set. In that case the agent restores only the
+//! transient state that corrects itself. That is the instances that have a check, with their checks, which fail if the
+//! service is gone, and the maintenance window, which ends by itself.
 //!
 //! The settings replace a saved instance with the same ID. Its saved checks remain if the address and port stay the
 //! same, because they may be all that keeps traffic from a dead server. Otherwise they describe another server, and end.
 //!
-//! The `rise` and `fall` counts of a resumed check apply from its first new result. A periodic check with a new
-//! target starts critical.
+//! After an announced restart, a check *resumes* its last status. Changing that takes the usual number of successes or
+//! failures in a row (`rise` and `fall`), counted from its first new result. A periodic check whose target has changed
+//! starts critical instead.
 //!
 //! The TTL checks of configured instances are restored like those of transient ones. Their other checks start with the
 //! configured `status`, unless a restart was announced. The agent recognizes a reboot by the host's boot id. If it
 //! cannot read one, every crash counts as a reboot.
+//!
+//! The *key* of an instance is its ID in lower case. A *configured* instance comes from the settings. A *drain* is the
+//! maintenance of an instance.
 
 pub(super) mod change;
 pub(super) mod files;
@@ -52,18 +56,21 @@ const RESTART_AGE_MAX: Duration = Duration::from_secs(60);
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Saved {
-    /// The time of the write. It gives each version of the file its own digest, by which later amendments refer to it.
+    /// The time of the write. It gives each version of the file its own digest, by which the log of later changes names
+    /// the version that it amends.
     pub(super) written: Option<SystemTime>,
     instances: Instances,
     checks: BTreeMap<String, SavedCheck>,
     pub(super) reports: Reports,
+    /// The reason for each drain, by the key of its instance.
     service_maintenance: BTreeMap<String, String>,
     node_maintenance: Option<String>,
     /// The instances in the settings, to which drains and checks may refer.
     #[serde(skip_serializing_if = "Configured::is_empty")]
     configured: Configured,
     tags: Overrides,
-    /// The configured values that persistent and transient tags override.
+    /// The configured values that persistent and transient tags override. An override ends if its tag has another
+    /// configured value at the next start.
     overridden_tags: Overrides,
     pub(super) transient: Transient,
 }
@@ -72,9 +79,11 @@ pub(crate) struct Saved {
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Transient {
-    /// This and the next two fields are those of the [`State`]. The file omits them if there is nothing to restore.
+    /// The host's boot id. This and the next two fields stay unset if there is nothing to restore.
     boot: Option<String>,
+    /// The start time of process 1.
     init_started: Option<u64>,
+    /// Whether the agent had got a signal to stop.
     is_terminated: bool,
     instances: Instances,
     pub(super) checks: BTreeMap<String, SavedCheck>,
@@ -175,7 +184,8 @@ pub(crate) struct Report {
     output: String,
     /// `None` once the TTL has passed.
     expires: Option<SystemTime>,
-    /// The time that `expires` was converted from. Each conversion gives a slightly different result.
+    /// The time that `expires` was converted from. Reports are compared by this, because each conversion gives a
+    /// slightly different result.
     #[serde(skip)]
     deadline: Option<Instant>,
 }
@@ -222,6 +232,7 @@ impl Saved {
     /// An edit of the settings can give a configured instance another ID. This moves its saved drain, its checks and
     /// their states to the key that it has in `state`.
     fn follow_moves(&mut self, state: &State) {
+        // This maps an old key to the new one, or to `None` if its instance is gone. Other keys stay as they are.
         let mut moves = self.configured.moves_to(&state.configured);
         // What is saved under the key of a client's instance belongs to that instance.
         moves.retain(|key, _| {
@@ -241,6 +252,7 @@ impl Saved {
             });
         }
 
+        // A check's default ID, `service:ID[:N]`, contains the ID of its instance, and so moves with it.
         let new_id = |id: String| {
             let owner = moves
                 .iter()
@@ -297,6 +309,7 @@ impl Saved {
         let checks = self.checks.values().chain(transient.checks.values());
         let checked = BTreeSet::from_iter(checks.filter_map(|check| check.service.as_ref()));
         let instances = &mut transient.instances.0;
+        // `external_checks` are those that the settings define for instances that clients register.
         instances.retain(|key, _| checked.contains(key) || state.external_checks.contains_key(key));
 
         if size(transient) < size_before {
@@ -398,8 +411,10 @@ fn rename<T>(map: &mut BTreeMap<String, T>, new_key: impl Fn(String) -> Option<S
 fn restore_instances(state: &mut State, instances: Instances, origin: Origin) {
     for Shared(instance) in instances.0.into_values() {
         let instance = Arc::unwrap_or_clone(instance);
-        if state.instance_mut(&instance.id).is_err()
-            && let Err(error) = state.register(&Definition::from(instance), origin, true)
+        let is_id_free = state.instance_mut(&instance.id).is_err();
+        let keep_checks = true;
+        if is_id_free
+            && let Err(error) = state.register(&Definition::from(instance), origin, keep_checks)
         {
             tracing::warn!(%error, "skipped a saved service instance");
         }
@@ -424,14 +439,15 @@ fn restore_reports(state: &mut State, reports: Reports) {
     let now = Instant::now();
     for (id, report) in reports {
         state.checks.update(&id, |check| {
-            let Some(full_ttl) = check.expires else {
+            // A TTL check has just been added with a whole TTL ahead of it. Other checks have no expiry.
+            let Some(full_ttl_end) = check.expires else {
                 return;
             };
             let left = report
                 .expires
                 .and_then(|time| time.duration_since(SystemTime::now()).ok());
             // No more than a full TTL may be left, even if the wall clock has been set back.
-            check.expires = Some(now + left.unwrap_or_default().min(full_ttl - now));
+            check.expires = Some(now + left.unwrap_or_default().min(full_ttl_end - now));
             check.set(&id, report.status, report.output);
         });
     }

@@ -1,7 +1,8 @@
-//! An inverted index of the hosts, so that a small answer need not read them all.
+//! An inverted index from a *property*, such as an address, to the hosts that have it. A query with a small answer
+//! thus need not read all hosts. Each member is given as its `Row` in the service directory.
 //!
-//! An update applies only a member's changed instances. The index holds 64-bit hashes instead of texts, which
-//! identify a property as well as a [`NameHash`](crate::member::NameHash) identifies a member.
+//! An update applies only a member's changed instances. The index holds 64-bit hashes instead of texts. Collisions are
+//! ignored, because they are as unlikely as those of a member's [`NameHash`](crate::member::NameHash).
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -23,7 +24,7 @@ pub(crate) enum Property<'a> {
     InstanceAddress(IpAddr),
     /// The host, one of its checks or one of its instances may not be passing.
     Unhealthy,
-    /// The part of a host's name or full name after one of its dots.
+    /// The part of a host's name after one of its dots. A name that was too long counts in its full form too.
     HostDomain(&'a str),
     /// The part of a service's name after one of its dots.
     ServiceDomain(&'a str),
@@ -34,7 +35,7 @@ pub(crate) enum Property<'a> {
 /// The hash of a property, and its host unless the property is only counted.
 type Posting = (u64, Option<NodeName>);
 
-/// The number of occurrences of each posting.
+/// The number of occurrences of each posting. Several instances can give the same one, which stays until the last goes.
 #[derive(Clone, Default)]
 #[cfg_attr(test, derive(PartialEq, Debug))]
 pub(crate) struct Postings([Arc<BTreeMap<Posting, u32>>; SHARDS]);
@@ -81,7 +82,7 @@ impl Postings {
         all_properties(row, &mut |property| self.decrement(property, row));
     }
 
-    /// Replaces a member's row by one that differs in `keys`.
+    /// Replaces a member's row. `keys` names the tags, instances and checks in which the new one differs.
     pub(super) fn replace(&mut self, old: &Row, new: &Row, keys: &[ChangedKey]) {
         // These affect the properties of the whole host, so all of them are replaced.
         if old.host_ip() != new.host_ip() || old.full_name != new.full_name {
@@ -89,6 +90,7 @@ impl Postings {
             self.remove(old);
             return;
         }
+        // A member that has left or has no address has no `host_ip`, and is not indexed.
         let Some(ip) = new.host_ip() else {
             return;
         };

@@ -20,6 +20,7 @@ use crate::node::{MemberView, ServiceCache};
 /// Everything that the catalog shows of a member, apart from measurements such as its round-trip time.
 pub(crate) struct Row {
     pub(super) name: NodeName,
+    /// The original name, if `name` is a shortened form of it.
     pub(super) full_name: Option<Box<str>>,
     identity: Identity,
     pub(crate) availability: Availability,
@@ -29,6 +30,7 @@ pub(crate) struct Row {
     maintenance: Option<String>,
     pub(crate) tags: Arc<Tags>,
     pub(crate) services: Arc<ServiceIndex>,
+    /// When each part of the member last changed, for Consul's `ModifyIndex`.
     pub(crate) versions: Versions,
     /// Whether the member, one of its checks or one of its instances may not be passing.
     pub(super) is_unhealthy: bool,
@@ -47,6 +49,7 @@ pub(crate) struct Availability {
     pub(crate) tier: Option<Tier>,
     /// Present if it was lost together with most of the cluster, and so may still be running.
     pub(crate) doubt: Option<Doubt>,
+    /// The member's own report that its network link is faulty.
     pub(super) link_fault: Option<String>,
     /// How lookups avoid the member if it has reported a faulty link. `None` also if this node's own link is faulty.
     pub(crate) mark: Option<MarkEffect>,
@@ -59,6 +62,7 @@ pub(super) type Difference<'a> = (&'a Row, &'a [ChangedKey]);
 #[derive(PartialEq, Eq)]
 struct Identity {
     node_id: NodeId,
+    /// Identifies the run of the member's process that its metadata describes.
     generation: Generation,
     ip: Option<IpAddr>,
     has_left: bool,
@@ -82,7 +86,8 @@ impl Identity {
 }
 
 impl Row {
-    /// `old` is the member's previous row. Also returns the keys that differ from that.
+    /// Returns the row, and the keys in which it differs from `old`, the member's previous row. Without `old` there are
+    /// no keys.
     pub(super) fn new(
         member: &MemberView,
         availability: Availability,
@@ -99,6 +104,7 @@ impl Row {
         let keys = old
             .map(|old| services.changes_since(&old.services))
             .unwrap_or_default();
+        // Unchanged tags must keep their allocation, because `has_host_of` compares the pointers.
         let tags = match old {
             Some(old) if !keys.iter().any(|key| matches!(key, ChangedKey::Tag(_))) => {
                 Arc::clone(&old.tags)
@@ -173,6 +179,7 @@ impl Row {
         self.services.instances().nth(position.into())
     }
 
+    /// Whether both rows have the same identity and tags.
     fn has_host_of(&self, other: &Row) -> bool {
         self.identity == other.identity && Arc::ptr_eq(&self.tags, &other.tags)
     }
@@ -200,12 +207,15 @@ impl Row {
     }
 
     /// Adds the topics in which this row shows something that `other` does not. Returns the
-    /// instances that `other` lacks or defines differently.
+    /// instances that `other` lacks or defines differently. Without `other`, all of the row counts.
+    ///
+    /// An update compares in both directions: the new row finds what was added, and the old one what was removed.
     pub(super) fn compare(
         &self,
         other: Option<Difference<'_>>,
         changed: &mut BTreeSet<Topic>,
     ) -> Vec<IndexedInstance<'_>> {
+        // `same_host` and `same_health` hold `other` if it agrees in that respect, and are `None` otherwise.
         let same_host = other.filter(|(other, _)| other.has_host_of(self));
         // A change of the host or its health affects all of its instances. Otherwise only the changed keys do.
         let same_health = same_host.filter(|(other, keys)| {
@@ -226,6 +236,7 @@ impl Row {
         );
         let differs = same_health.is_none() || !affected.is_empty();
 
+        // A key may name an instance whose health alone has changed. Only `ChangedKey::Instance` means its definition.
         let redefined = other.map_or(affected, |(_, keys)| {
             let keys = keys
                 .iter()

@@ -20,7 +20,8 @@ pub(crate) struct Versions {
 }
 
 impl Versions {
-    /// The member's version, which increases with each change of its metadata, refutation and restart.
+    /// The member's version. It is a sum of three counters: the metadata's version grows with each edit, the
+    /// incarnation when the member refutes a suspicion, and the generation when it restarts.
     pub(crate) fn latest(member: &MemberView) -> u64 {
         let version = member
             .metadata
@@ -66,6 +67,8 @@ impl Versions {
     /// `old`.
     fn inherit(&mut self, new: IndexedInstance<'_>, old: IndexedInstance<'_>, known: &Versions) {
         let checks = &mut self.checks[new.checks()];
+        // The instance's own version ignores its checks. This quick comparison does not, so if it finds a difference,
+        // the `else` branch decides again without them.
         let mut same_definition = new.has_definition_of(old);
         if same_definition && new.has_states_of(old) {
             checks.copy_from_slice(known.of_checks(old));
@@ -99,6 +102,7 @@ impl Versions {
     }
 }
 
+/// Gives each `new` check that equals an `old` one the `known` version of that. Both pairs are parallel slices.
 fn inherit_checks((new, versions): (&[Check], &mut [u64]), (old, known): (&[Check], &[u64])) {
     for (position, (check, version)) in new.iter().zip(versions).enumerate() {
         // The same position is tried first, because most checks have not moved.

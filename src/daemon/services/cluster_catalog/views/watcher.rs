@@ -1,4 +1,6 @@
-//! Blocking queries of the catalog.
+//! Blocking queries of the catalog. Each waits for a change of one *topic*, such as a service.
+//!
+//! The *directory* is the catalog's index of services, and a *view* is a snapshot of the members with its directory.
 
 use std::sync::Arc;
 
@@ -11,17 +13,19 @@ use crate::node::{InterestGuard, Node};
 pub(crate) struct Watcher<'a> {
     views: &'a Views,
     topic: Topic,
+    /// Makes the node report the topic's changes promptly. It reports others late, in batches.
     _interest: InterestGuard<'a>,
     /// `None` if the node had already stopped.
     changes: Option<watch::Receiver<()>>,
 }
 
 impl Views {
-    /// Applies the changes from the first use of the directory until the node stops. This wakes
-    /// the watchers, and releases outdated metadata.
+    /// Keeps the directory up to date, from its first use until the node stops. Each update wakes the watchers of what
+    /// has changed, and frees the outdated metadata that the directory held.
     pub(crate) async fn follow(self: Arc<Self>, node: Node) {
         self.used.notified().await;
         let mut changes = self.interests.changes();
+        // The table may have changed since that first use.
         changes.mark_changed();
         while changes.changed().await.is_ok() {
             self.latest(&node);
@@ -30,12 +34,13 @@ impl Views {
 
         let mut state = self.lock();
         state.has_stopped = true;
+        // Dropping the senders ends the waits.
         state.watchers.clear();
     }
 
-    /// Never returns if the node has stopped and its agent is about to exit. The agent may serve a little longer, and
-    /// clients whose blocking queries ended at once would repeat them in a busy loop. The server ends those queries
-    /// when it stops.
+    /// Returns at once, unless the node has stopped and its agent is about to exit. Then it never returns, which keeps
+    /// the blocking queries waiting until the server ends them. The agent may serve a little longer, and clients whose
+    /// queries ended at once would repeat them in a busy loop.
     pub(crate) async fn outlast(node: &Node) {
         if node.snapshot().authority.awaits_exit {
             std::future::pending().await
@@ -61,7 +66,8 @@ impl Views {
         }
     }
 
-    /// Subscribes to the changes of `topic` that later views show. Load a view before waiting.
+    /// Subscribes to the changes of `topic` that later views show. Load a view after this call and before waiting,
+    /// so that no change is missed in between.
     pub(crate) fn watch(&self, topic: Topic) -> Watcher<'_> {
         let mut state = self.lock();
         let changes =
@@ -97,6 +103,7 @@ impl Watcher<'_> {
 
 impl Drop for Watcher<'_> {
     fn drop(&mut self) {
+        // The topic's last watcher removes its sender. That counts as closed only once this receiver is gone.
         self.changes = None;
         let watchers = &mut self.views.lock().watchers;
         if watchers

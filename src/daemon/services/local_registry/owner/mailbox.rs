@@ -1,6 +1,10 @@
 //! The requests that wait for the task that owns the registry. They outlive a client that gives up.
 //!
 //! A request gets 503 if 4 MiB of registrations and saved tags, or 6 MiB of other changes, are waiting to be applied.
+//! Each of these limits is a `Mailbox`, and both feed one `Inbox`.
+//!
+//! An *addition* is an edit that is refused unless it can be saved, such as a persistent registration. The *keys* of an
+//! edit are the instances and checks that it concerns.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -28,7 +32,7 @@ pub(crate) enum Request {
     Report(Edit, Report, Reply<()>),
     List(Output, Reply<Arc<ServiceSet>>),
     Read(Box<dyn FnOnce(&State) + Send>),
-    /// A change that needs no publication, and is saved at once.
+    /// A change that needs no gossip, and is saved at once.
     Note(Box<dyn FnOnce(&mut State) + Send>, Reply<Option<Saving>>),
     /// A write even if nothing has changed, which tests the disk.
     Rewrite(Reply<Option<Saving>>),
@@ -76,6 +80,7 @@ type Respond<T> = Box<dyn FnOnce(Result<T, RegistryError>, Option<Saving>) + Sen
 /// The way back to the sender.
 pub(crate) struct Reply<T> {
     respond: Respond<T>,
+    /// The request's bytes in its mailbox. They are freed when the last clone of this is dropped.
     pub(crate) share: Share,
 }
 
@@ -121,8 +126,8 @@ impl Inbox {
         (inbox, mailboxes)
     }
 
-    /// The next request, or `None` once all mailboxes are gone. That is the oldest one, but after each registration
-    /// another kind of request may go first. A flood of registrations thus delays only the changes of the same
+    /// The next request, or `None` once all mailboxes are gone. That is the oldest one, but after each addition
+    /// another kind of request may go first. A flood of additions thus delays only the changes of the same
     /// instances and checks. Cancel-safe.
     pub(crate) async fn next(&mut self) -> Option<Request> {
         if self.queued.is_empty() {
@@ -140,7 +145,7 @@ impl Inbox {
     fn overtaker(&self) -> Option<usize> {
         let mut earlier = BTreeSet::new();
         self.queued.iter().position(|request| {
-            // This counts the keys that were seen before, and records all of them.
+            // `any` would stop at the first known key, and leave the others unrecorded.
             let known = request.keys().filter(|&key| !earlier.insert(key)).count();
             known == 0 && !request.is_addition()
         })

@@ -2,7 +2,8 @@
 //!
 //! Checks often share a *backend*, which is the address or program that they test, so they must not all run at once.
 //! Each runs at its own phase of its interval. A new check does not wait for that phase: it also queues for an *early
-//! run*. The early runs of one backend take turns, by holding one mutex.
+//! run*. So does a failing check that is registered again, which is called a *rerun*. The early runs of one backend
+//! take turns, by holding one mutex.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -22,8 +23,8 @@ use crate::util::task::SpawnBoxed;
 
 /// The longest time for which one early run delays the next.
 const TURN: Duration = Duration::from_millis(250);
-/// The minimum time between a run that a repeated registration causes and the runs around it. A failing
-/// check's own script may register it again.
+/// The minimum time between a rerun and the runs around it. A failing check's own script may register it again, which
+/// would otherwise run it in a busy loop.
 const RERUN_GAP: Duration = Duration::from_secs(1);
 /// Steps of the golden ratio spread any number of consecutive phases evenly.
 const PHASE_STEP: f64 = 0.618_033_988_749_895;
@@ -55,6 +56,7 @@ struct Runner {
 }
 
 struct Shared {
+    /// Limits the checks that run at once.
     slots: CheckSlots,
     certificates: Certificates,
     /// A permit for each slow HTTP response whose rest is still being read.
@@ -111,6 +113,7 @@ impl Runners {
             }
         }
 
+        // A `JoinSet` keeps its finished tasks until they are joined.
         while self.tasks.try_join_next().is_some() {}
         // Scanning only when most turns are unused keeps the cost of an update independent of the number of checks.
         if self.turns.len() > 2 * self.running.len() {
@@ -229,7 +232,8 @@ impl Task {
                 return;
             }
 
-            // The service may handle only one request at a time, so the next run waits for the rest of a slow response.
+            // The service may handle only one request at a time, so the next run waits for the rest of a slow response
+            // (a page), and then for a whole interval. Without a permit, dropping the page closes its connection.
             if let Some(page) = page
                 && let Ok(_permit) = self.shared.pages.try_acquire()
             {

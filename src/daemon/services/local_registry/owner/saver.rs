@@ -1,17 +1,18 @@
 //! Writes the registry in the background. A persistent registration (an *addition*) waits here, and takes effect only
 //! once it has been written.
 //!
-//! A persistent registration fails with 503 if it is not saved within 10 s. All other changes are
-//! saved before the response, but succeed anyway if that fails or takes over 3 s. So does the
-//! library's registration that replaces a saved instance.
+//! A persistent registration fails with 503 if it is not saved within 10 s. All other changes take effect at once.
+//! Their response waits for the write, but reports success even if that fails or takes over 3 s. This includes a
+//! program's registration through the library, even if it replaces a persistent instance.
 //!
 //! On a full disk, persistent registrations are refused as soon as the
 //! [files](crate::daemon::services::local_registry::saved::files) need a rewrite. Other changes go to space that was
-//! reserved in advance. If that fails too, a drain or a maintenance window takes effect but is not acknowledged.
+//! reserved in advance. If that fails too, a change that takes instances out of traffic (a *drain*) or a maintenance
+//! window takes effect, but gets an error response.
 //!
 //! A change that depends on a waiting registration waits too, and can get the same 503: the first
-//! report for its check, a conditional request, or a reload that defines the same ID. A waiting
-//! registration may be refused, so that it cannot undo a later deregistration.
+//! report for its check, a conditional request, or a reload that defines the same ID. A drain does not wait. It is
+//! repeated after the registration, so that the registration cannot undo it.
 
 use std::mem::take;
 use std::sync::{Arc, Mutex};
@@ -39,8 +40,9 @@ type Additions = Vec<(Edit, Reply<Edited>)>;
 
 pub(super) struct Saver {
     files: Arc<Mutex<Files>>,
+    /// Tells the rest of the agent whether saving fails, and why.
     failures: FailureReport,
-    /// The time of the next write.
+    /// The time of the next write, if one is needed.
     due: Option<Instant>,
     /// Whether the last write has failed.
     pub(super) has_failed: bool,
@@ -52,6 +54,7 @@ pub(super) struct Saver {
 struct Batch {
     additions: Additions,
     must_rewrite: bool,
+    /// Gets the error if the write fails. After a success it is just dropped, and the receivers read the initial `Ok`.
     ended: watch::Sender<Written>,
 }
 
@@ -100,7 +103,7 @@ impl Saver {
         self.schedule(Duration::ZERO);
     }
 
-    /// Whether an edit with one of `keys` waits for a write.
+    /// Whether an edit that concerns any of the instances and checks in `keys` waits for a write.
     pub(super) fn holds(&mut self, keys: &Keys) -> bool {
         self.held(keys).next().is_some()
     }
@@ -121,7 +124,8 @@ impl Saver {
         edits.filter(|edit| !edit.keys.is_disjoint(keys))
     }
 
-    /// Makes the next write, and returns the additions that it has made durable. Cancel-safe.
+    /// Makes the next write, and returns the additions that it has made durable. Returns `None` at once if no write is
+    /// scheduled. Cancel-safe.
     pub(crate) async fn write(&mut self, state: &State) -> Option<Additions> {
         if self.running.is_none() {
             if self.due? > Instant::now() {
@@ -135,7 +139,8 @@ impl Saver {
                 break result.unwrap_or_else(|_| Err(RegisterError::from(Stopped).into()));
             }
             // The disk hangs, so the waiting additions are refused. The write cannot be cancelled and may still save
-            // them, so another is scheduled to replace its result.
+            // them, so another write becomes due, to take them off the disk again. The loop then waits for another
+            // timeout, and refuses the additions that have arrived by then.
             (self.due, write.deadline) = (Some(write.deadline), Instant::now() + WRITE_TIMEOUT);
             tracing::warn!("cannot save the state of services; the disk is not responding");
             self.failures.set(Some("the disk is not responding".into()));
@@ -172,6 +177,7 @@ impl Saver {
             }
         }
 
+        // If `planned` cannot be saved, its additions are refused, and the files try to save this state instead.
         let in_effect = state.clone();
         let files = Arc::clone(&self.files);
         let must_rewrite = batch.must_rewrite;

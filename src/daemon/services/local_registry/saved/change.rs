@@ -1,4 +1,8 @@
 //! The differences between two states of the registry, as far as they are saved.
+//!
+//! An entry's `Origin` says how long it lasts. Persistent entries outlast a reboot, and transient ones do not. The
+//! definitions from the settings are read from there again, and leased ones end with their client's lock, so neither
+//! are saved.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,15 +25,18 @@ const ORIGINS: [Origin; 2] = [Origin::Persistent, Origin::Transient];
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Change {
+    /// An instance, by lower-case ID.
     Instance(Origin, String, Option<Shared<ServiceInstance>>),
     Check(Origin, String, Option<SavedCheck>),
     /// The state of a TTL check.
     Report(String, Option<Report>),
     /// The reason for the maintenance of an instance.
     Drain(String, Option<String>),
+    /// The reason for the maintenance of the whole node.
     NodeDrain(Option<String>),
-    /// Overrides a configured tag with a value, or hides it with `None`. With [`Origin::Settings`], it records the
-    /// configured value that the other origins override.
+    /// Overrides a configured tag with a value. Here `None` does not remove the entry, but hides the tag. With
+    /// [`Origin::Settings`], it records the configured value that the other origins override, so that the next start
+    /// can end the override if the settings have changed.
     Override(Origin, String, Option<String>),
     /// Removes such an entry.
     NoOverride(Origin, String),
@@ -37,7 +44,7 @@ pub(crate) enum Change {
     Window(Option<Window>),
     /// The host's boot id. Only 0.10.0 has written this, but its logs must stay readable.
     Boot(Option<String>),
-    /// Replaces all entries.
+    /// Replaces all entries. It is logged while `services.json` cannot be rewritten.
     Everything(Box<Saved>),
 }
 

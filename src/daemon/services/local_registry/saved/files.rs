@@ -3,16 +3,19 @@
 //! `services.json` holds a whole state, and is replaced atomically. Later [changes](Change) are appended to a log in
 //! the [reserve](super::reserve), a file whose blocks are allocated in advance. Once they amount to half of
 //! `services.json`, that is rewritten. A change therefore costs a fixed multiple of its own size on average. A shutdown
-//! rewrites the file too, so that a copy of it is complete.
+//! rewrites the file too, so that a copy of it is complete. Each record of the log names the `services.json` that it
+//! amends by the digest of that file, so a rewrite makes the log obsolete.
 //!
 //! While the file cannot be rewritten, as on a full disk, each save begins a new log with the whole state. The reserve
 //! thus never runs out unless the state grows.
 //!
 //! A file of up to 4 KiB is rewritten at every change, and any file when the configured instances change.
 //!
-//! At startup, a damaged file is copied to `NAME.damaged-SECONDS`. The [guard](super::guard) reveals an altered
-//! `services.json`, which is used as far as it can be parsed, and a reserve that is too short. The changes in the reserve
-//! apply up to any damage there.
+//! At startup, a damaged file is copied to `NAME.damaged-SECONDS`. An altered `services.json` is still used if it can
+//! be parsed, and the changes in the reserve apply up to any damage there.
+//!
+//! While the agent runs, `services.json` starts with a [guard](super::guard): a checksum and the size of the reserve,
+//! which reveal damage to either file after a crash. A clean stop omits it, so that an operator can edit the file.
 
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -43,14 +46,15 @@ pub(crate) struct Files {
     reserve: Reserve,
     /// The saved state: `services.json` with the changes in the reserve applied.
     contents: Saved,
-    /// The state that `contents` were made from, unless the last save has failed or there has been none.
-    source: Option<State>,
+    /// The state that `contents` were made from, against which the next save finds its changes. `None` if the last save
+    /// has failed or there has been none.
+    last_saved: Option<State>,
     /// The digest and the size of `services.json`.
     digest: Sum,
     size: usize,
     /// Whether `services.json` has its guard, the checksum that it carries while the agent runs.
     is_guarded: bool,
-    /// The digest of the `services.json` for which one record in the reserve holds all of `contents`.
+    /// Set once `save_in_reserve` has logged all of `contents`, to the digest of the `services.json` at that time.
     reserved_for: Option<Sum>,
     /// Whether the next save rewrites `services.json` in any case.
     pub(crate) must_rewrite: bool,
@@ -58,7 +62,7 @@ pub(crate) struct Files {
 
 impl Files {
     /// Reads the files, and creates those that are missing. Damage does not keep the agent from starting.
-    /// [`DataDir`](crate::daemon::services::local_registry::DataDir) describes the arguments.
+    /// `previous` is the generation of the last run that used `dir`. Only the files of old releases need it.
     pub(super) fn open(dir: &Path, previous: Option<Generation>) -> io::Result<Self> {
         let path = dir.join(FILE_NAME);
         let bytes = read_private(&path)?;
@@ -73,6 +77,7 @@ impl Files {
         }
 
         let digest = digest(&bytes);
+        // The arguments are the digest that the records must name, and the least size of an intact reserve.
         let (reserve, records) = match guard {
             // The digest of a damaged file matches no record, so the latest log is taken instead.
             _ if is_damaged => Reserve::open(dir, None, 0)?,
@@ -84,16 +89,18 @@ impl Files {
             must_rewrite: parsed.is_none() || is_damaged || reserve.is_damaged,
             reserve,
             contents: parsed.and_then(Result::ok).unwrap_or_default(),
-            source: None,
+            last_saved: None,
             digest,
             size: bytes.len(),
             is_guarded: guard != Guard::Absent,
             reserved_for: None,
         };
 
+        // Releases up to 0.9.0 kept a part of the state in two other files.
         files.must_rewrite |= legacy::merge(dir, previous, &digest, &mut files.contents);
 
-        // Allocating would move the records, so that is left to the rewrite at the first save.
+        // Growing the reserve would move these records while they are still needed. It is therefore left to the first
+        // save, which rewrites `services.json` before it does that.
         if !records.is_empty() {
             files.must_rewrite = true;
             let parse = |body: &Vec<u8>| serde_json::from_slice::<Vec<Change>>(body).ok();
@@ -105,13 +112,15 @@ impl Files {
 
         // Failed writes do not stop the start. The saver repeats and reports them.
         if files.must_rewrite {
-            drop(files.rewrite(files.contents.clone(), false));
+            let with_guard = false;
+            drop(files.rewrite(files.contents.clone(), with_guard));
         } else {
             files.must_rewrite = files.allocate().is_err();
         }
         Ok(files)
     }
 
+    /// Fails if `open` could not read the files.
     pub(crate) fn check(dir: &Path) -> io::Result<()> {
         read_private(&dir.join(FILE_NAME))?;
         Reserve::check(dir)
@@ -123,8 +132,9 @@ impl Files {
 
     /// Makes the state durable, in `services.json` alone if the agent is stopping. Writes nothing if it already is.
     ///
-    /// `planned` is the state after the additions that wait for this write, if there are any. A failure refuses
-    /// those, so the reserve then gets `in_effect`.
+    /// Persistent registrations take effect only once they are saved. If some wait for this write, `planned` is the
+    /// state with them, and `in_effect` the state without. A failure refuses them, so the reserve then gets
+    /// `in_effect`.
     pub(crate) fn save(
         &mut self,
         in_effect: &State,
@@ -132,8 +142,9 @@ impl Files {
     ) -> Result<(), RegistryError> {
         let state = planned.unwrap_or(in_effect);
         let is_running = state.departure.is_none() && !state.is_terminated;
-        let result = match self.source.take() {
+        let result = match self.last_saved.take() {
             _ if self.must_rewrite => self.rewrite(Saved::of(state), is_running),
+            // The log has no record for a change of the configured instances.
             Some(old) if is_running && old.configured == state.configured => {
                 self.amend(&old, state)
             }
@@ -145,7 +156,7 @@ impl Files {
                 // earlier copy of the file.
                 drop(self.reserve.erase());
             }
-            self.source = Some(state.clone());
+            self.last_saved = Some(state.clone());
             return Ok(());
         };
 
@@ -154,6 +165,7 @@ impl Files {
             source.kind(),
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
         );
+        // The save has failed even if the reserve takes the state. `NoRoom` says that the state is not there either.
         match self.save_in_reserve(Saved::of(in_effect)) {
             Err(_) if is_full => Err(RegistryError::NoRoom { path }),
             _ => Err(RegistryError::Save { path, source }),
@@ -170,7 +182,8 @@ impl Files {
         // The log does not record the boot id, and a file that was written for an empty state has none either.
         let lacks_boot = self.contents.transient.boot != new.boot;
         if self.size <= BLOCK_BYTES || lacks_boot || !self.append(&changes).unwrap_or(false) {
-            return self.rewrite(Saved::of(new), true);
+            let with_guard = true;
+            return self.rewrite(Saved::of(new), with_guard);
         }
         for change in changes {
             change.apply(&mut self.contents);
@@ -237,6 +250,7 @@ impl Files {
 
     /// Replaces `services.json`.
     fn rewrite(&mut self, mut saved: Saved, with_guard: bool) -> io::Result<()> {
+        // This stays set if the write fails.
         self.must_rewrite = true;
         saved.written = Some(SystemTime::now());
         let mut bytes = serde_json::to_vec(&saved)?;
@@ -247,7 +261,8 @@ impl Files {
 
         let path = self.dir.join(FILE_NAME);
         if let Err(error) = write_atomically(&path, &bytes, PRIVATE) {
-            // Only the sync of the directory may have failed, after the file was replaced.
+            // The file may have been replaced all the same, if only the sync of the directory has failed. The next log
+            // must name the file that is there.
             if let Ok(present) = fs::read(&path) {
                 self.digest = digest(&present);
             }
@@ -268,6 +283,8 @@ impl Files {
             // The guard states the size of the reserve, which has just changed.
             return self.rewrite(self.contents.clone(), with_guard);
         }
+        // The seal is an empty log for the new file. It keeps the obsolete log from being the latest, which `open`
+        // would apply if the file were damaged.
         self.reserve.seal(&self.digest);
         Ok(())
     }
