@@ -43,7 +43,8 @@ pub(crate) struct NodeConfig {
     /// The longest time for which a lost member is *in doubt*: lost with most of the cluster, and perhaps still
     /// running.
     pub(crate) doubt_timeout: Duration,
-    /// Whether members announce a restart even when they are removed for good.
+    /// Whether members announce a restart even when they are removed for good, as pods do. One that does not return
+    /// then counts as having left after some minutes.
     pub(crate) expects_scale_downs: bool,
     pub(crate) dedicated_thread: bool,
     /// A maintenance window that is in force before the first gossip.

@@ -1,4 +1,7 @@
 //! Immutable snapshots of the node's state.
+//!
+//! The *driver*, the task that runs the protocol core, publishes them, and all other tasks read them. A *row* is one
+//! member's entry in the table. A member's *metadata* is its address, tags and services.
 
 pub(super) mod authority;
 pub(super) mod doubts;
@@ -96,9 +99,12 @@ impl Snapshot {
     #[must_use]
     pub fn view(&self) -> ClusterView {
         match self.node.readiness {
+            // The node cannot reach its cluster. It can report what it knows, but not that something does not exist.
             Readiness::Ready if self.node.isolated => ClusterView::Alone,
+            // The node expects the table of its cluster within seconds.
             Readiness::Ready | Readiness::Joining if self.node.returning => ClusterView::Searching,
             Readiness::Ready => ClusterView::Whole,
+            // The node has never joined, was refused, has lost its name or is leaving.
             _ => ClusterView::Outsider,
         }
     }
@@ -110,14 +116,15 @@ impl Snapshot {
         matches!(self.view(), ClusterView::Alone | ClusterView::Whole)
     }
 
-    /// The running members whose first metadata is overdue. A row without metadata shows an address only once it is
-    /// overdue, which is how they are recognised.
+    /// The running members whose first metadata is overdue. They are the rows that have an address but no metadata,
+    /// because until then a row without metadata shows no address.
     ///
     /// Large metadata arrives shortly after the news of its member. Until then, a restarted member is listed with its
     /// previous tags and instances. A new member's metadata is overdue after two probe periods, until it arrives or the
     /// member is dead. `rumord doctor` names such members.
     pub(crate) fn overdue_members(&self) -> impl Iterator<Item = &MemberView> {
-        // While no metadata is being fetched, none can be overdue, so the scan ends at once.
+        // `queues` pairs each queue with its length. While that of the metadata fetches is empty, no metadata can be
+        // overdue, so the scan ends at once.
         let is_fetching = !self.node.queues.contains(&(Queue::MetadataPulls, 0));
         let members = self.members.iter().take_while(move |_| is_fetching);
         members.filter(|member| member.lacks_metadata() && member.address.is_some())
@@ -135,14 +142,14 @@ impl Snapshot {
             .any(|member| !member.local && !member.stored)
     }
 
-    /// Number of pairs for which UDP fails, entirely or for large datagrams.
+    /// Number of broken paths on which UDP fails, entirely or for large datagrams.
     #[must_use]
     pub fn unreached_by_datagram(&self) -> usize {
         let lost = |pair: &&UnreachedView| pair.datagram != Reach::Reachable;
         self.unreached.iter().filter(lost).count()
     }
 
-    /// Number of pairs for which TCP fails.
+    /// Number of broken paths on which TCP fails.
     #[must_use]
     pub fn unreached_by_stream(&self) -> usize {
         let lost = |pair: &&UnreachedView| pair.stream == Reach::Unreachable;
@@ -198,7 +205,7 @@ pub struct MemberView {
     pub generation: Generation,
     /// Sampled heartbeat version.
     pub version: Version,
-    /// Refutation counter.
+    /// The counter that the member raises to refute a suspicion or a false death, as in SWIM.
     pub incarnation: Incarnation,
     /// Sampled suspicion level (0 to 1e6). A healthy member exceeds x in at most about 10^-x of
     /// samples, and a suspect or dead member has at least the threshold of its status.
@@ -234,7 +241,7 @@ impl MemberView {
         self.status.is_active() && self.metadata.is_none()
     }
 
-    /// The generation to which the metadata belongs.
+    /// The generation to which the metadata belongs. After a restart, it lags until the new metadata has arrived.
     pub(crate) fn described_generation(&self) -> Generation {
         self.metadata
             .as_ref()

@@ -1,4 +1,4 @@
-//! The protocol's parameters, with the reason for each default.
+//! The protocol's parameters, their presets and their ranges.
 
 #[cfg(feature = "serde-config")]
 pub(crate) mod parameters;
@@ -259,70 +259,70 @@ impl Config {
         let second = Duration::from_secs(1);
         let minute = 60 * second;
 
-        length("probe_period", self.probe_period, second / 10, minute)?;
-        length(
+        check_duration("probe_period", self.probe_period, second / 10, minute)?;
+        check_duration(
             "pause_tolerance",
             self.pause_tolerance,
             self.probe_period,
             10 * minute,
         )?;
-        length(
+        check_duration(
             "ack_timeout",
             self.ack_timeout,
             second / 1000,
             self.probe_period / 4,
         )?;
-        length(
+        check_duration(
             "relay_timeout",
             self.relay_timeout,
             self.ack_timeout,
             self.probe_period / 2,
         )?;
-        length(
+        check_duration(
             "late_threshold",
             self.late_threshold,
             second / 1000,
             self.probe_period,
         )?;
 
-        length("push_delay", self.push_delay, Duration::ZERO, second)?;
-        length("push_window", self.push_window, second / 1000, second)?;
-        length("push_gap", self.push_gap, self.push_window, 10 * second)?;
+        check_duration("push_delay", self.push_delay, Duration::ZERO, second)?;
+        check_duration("push_window", self.push_window, second / 1000, second)?;
+        check_duration("push_gap", self.push_gap, self.push_window, 10 * second)?;
 
-        length("quiet", self.quiet, second / 100, minute)?;
-        length(
+        check_duration("quiet", self.quiet, second / 100, minute)?;
+        check_duration(
             "mismatch_timeout",
             self.mismatch_timeout,
             self.quiet,
             10 * minute,
         )?;
-        length("heal_hold", self.heal_hold, second / 10, minute)?;
-        length("join_retry", self.join_retry, second / 100, minute)?;
+        check_duration("heal_hold", self.heal_hold, second / 10, minute)?;
+        check_duration("join_retry", self.join_retry, second / 100, minute)?;
         self.check_events()?;
-        length(
+        check_duration(
             "dead_retention",
             self.dead_retention,
             minute,
             DEAD_RETENTION_MAX,
         )?;
 
-        number(
+        check_number(
             "pause_tolerance_factor_max",
             self.pause_tolerance_factor_max,
             1,
             64,
         )?;
-        number("relays", self.relays, 1, 16)?;
-        number("heartbeats_per_message", self.heartbeats_per_message, 0, 32)?;
+        check_number("relays", self.relays, 1, 16)?;
+        check_number("heartbeats_per_message", self.heartbeats_per_message, 0, 32)?;
         // 1232 bytes fit into IPv6's minimum MTU, and 65,000 into the largest UDP datagram.
-        number("datagram_bytes_max", self.datagram_bytes_max, 1232, 65_000)?;
-        number("push_rate", self.push_rate, 4096, u32::MAX)?;
-        number("push_burst", self.push_burst, self.push_rate, u32::MAX)?;
+        check_number("datagram_bytes_max", self.datagram_bytes_max, 1232, 65_000)?;
+        check_number("push_rate", self.push_rate, 4096, u32::MAX)?;
+        check_number("push_burst", self.push_burst, self.push_rate, u32::MAX)?;
 
-        number("phi_suspect", self.phi_suspect, 1.0, 50.0)?;
-        number("phi_late", self.phi_late, 0.1, 50.0)?;
+        check_number("phi_suspect", self.phi_suspect, 1.0, 50.0)?;
+        check_number("phi_late", self.phi_late, 0.1, 50.0)?;
         // Death must not need less evidence than suspicion.
-        number("phi_dead", self.phi_dead, self.phi_suspect, 50.0)
+        check_number("phi_dead", self.phi_dead, self.phi_suspect, 50.0)
     }
 }
 
@@ -331,12 +331,12 @@ impl Config {
         let second = Duration::from_secs(1);
         let link = self.event_link;
         let minute = 60 * second;
-        length("event_link", link, second / 10_000, second)?;
-        length("event_patience", self.event_patience, link, minute)?;
-        let hours = 10_000 * 60 * minute;
-        length("event_retention", self.event_retention, minute, hours)?;
-        number("event_rate", self.event_rate, 4096, u32::MAX)?;
-        number("event_burst", self.event_burst, self.event_rate, u32::MAX)
+        check_duration("event_link", link, second / 10_000, second)?;
+        check_duration("event_patience", self.event_patience, link, minute)?;
+        let retention_max = 10_000 * 60 * minute;
+        check_duration("event_retention", self.event_retention, minute, retention_max)?;
+        check_number("event_rate", self.event_rate, 4096, u32::MAX)?;
+        check_number("event_burst", self.event_burst, self.event_rate, u32::MAX)
     }
 }
 
@@ -347,7 +347,7 @@ impl Default for Config {
     }
 }
 
-fn length(
+fn check_duration(
     key: &'static str,
     value: Duration,
     min: Duration,
@@ -363,7 +363,7 @@ fn length(
     })
 }
 
-fn number<T: PartialOrd + std::fmt::Display>(
+fn check_number<T: PartialOrd + std::fmt::Display>(
     key: &'static str,
     value: T,
     min: T,

@@ -75,17 +75,21 @@ pub struct Context {
     pub released: Option<Arc<Metadata>>,
     pub timers: Timers,
     pub rngs: Rngs,
+    /// The local wall clock, and a lower bound on the cluster's.
     pub wall: WallClock,
+    /// How punctually this node's own timers fire.
     pub health: LocalHealth,
+    /// The back-off under congestion, which the round-trip times of direct probes drive.
     pub backoff: Backoff,
+    /// The share of probes that running members miss.
     pub loss: LossEstimate,
     /// Overrides the number of peers in the first push round.
     pub push_fanout: Option<NonZeroU8>,
     pub stats: Stats,
     /// The sender of the message being handled or answered.
     pub current_sender: Option<NameHash>,
-    /// For a suspect or dead member, which node reached that verdict and on what evidence. The claim is the state
-    /// that the verdict produced.
+    /// For a suspect or dead member: the state that the verdict produced, and which node reached the verdict on what
+    /// evidence.
     origins: SortedMap<NameHash, (StatusClaim, VerdictOrigin)>,
     /// At most one announced restart per member: its process, and the end of its grace period.
     restarts: SortedMap<NameHash, (ProcessKey, Instant)>,
@@ -95,14 +99,15 @@ pub struct Context {
     windows: Windows,
     /// The compressed form and the digest of the members' metadata, which are expensive to compute.
     packing: PackingCache,
-    /// The purpose of each open outgoing stream.
+    /// The purpose of each *exchange*, which is an open outgoing TCP stream.
     exchanges: SortedMap<ExchangeId, Exchange>,
     next_exchange: u64,
-    /// Counted since the last report.
+    /// The bytes sent to members in other zones since they were last reported to the caller.
     bytes_to_other_zones: u64,
-    /// When an incompatible member was last reported.
+    /// When a member without a common wire version was last reported.
     incompatible_reported_at: Option<Instant>,
-    /// The latest join whose table came in several parts.
+    /// The latest join whose table came in several parts. While its stream is open, other transfers of the same
+    /// records would only slow it down.
     download: Option<ExchangeId>,
     /// The caller's buffer while a command runs, and empty otherwise.
     effects: Effects,
@@ -174,7 +179,8 @@ impl Context {
             Timers::with_timer(Timer::Period, self.now, self.next_period().since(self.now));
     }
 
-    /// Drops all active members and outgoing streams. Tombstones stay and keep ageing.
+    /// Drops all active members and outgoing streams. Tombstones, the records of dead and departed members, stay
+    /// and keep ageing.
     pub fn reset_members(&mut self) {
         self.contacts.clear();
         self.exchanges.clear();
@@ -258,11 +264,12 @@ impl Context {
         }
     }
 
-    /// Schedules the next period without drift. Missed periods are counted but not repeated.
+    /// Schedules the next period. It is counted from `deadline`, when the current one was due, to avoid drift.
+    /// Missed periods are counted but not repeated.
     pub fn arm_next_period(&mut self, deadline: Instant) {
         let period = self.config.probe_period;
-        let slept = nanos(self.now.since(deadline)) / nanos(period).max(1);
-        let periods = u32::try_from(slept).unwrap_or(u32::MAX).saturating_add(1);
+        let missed = nanos(self.now.since(deadline)) / nanos(period).max(1);
+        let periods = u32::try_from(missed).unwrap_or(u32::MAX).saturating_add(1);
         self.local.periods += u64::from(periods);
         let next = deadline + period.saturating_mul(periods);
         self.timers

@@ -32,6 +32,7 @@ pub(in crate::node) struct Received {
 #[derive(Debug)]
 enum Socket {
     System(UdpSocket),
+    /// A socket of an in-memory network, whose nodes all run in this process.
     Memory(memory::Socket),
 }
 
@@ -134,7 +135,8 @@ impl Udp {
         );
     }
 
-    /// Discards the datagrams queued in the kernel.
+    /// Discards the datagrams queued in the kernel. After a long suspend, they could bring back members that the
+    /// cluster has forgotten.
     pub(in crate::node) fn discard_queued(&mut self, buffer: &mut [u8]) {
         for _ in 0..DISCARD_MAX {
             match self.socket.try_receive(buffer) {

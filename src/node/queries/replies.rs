@@ -30,7 +30,8 @@ pub struct QueryReplies {
 pub(in crate::node) struct ReplySender(mpsc::UnboundedSender<Unread>);
 
 impl ReplySender {
-    /// Queues `reply`. A response holds one permit of `budget` per byte until it is read.
+    /// Queues `reply`. A response holds one permit of `budget` per byte until it is read. All queries of the node
+    /// share the budget, which bounds the memory that slow readers can tie up.
     pub(in crate::node) fn send(&self, mut reply: QueryReply, budget: &Arc<Semaphore>) {
         let mut permit = None;
         if let QueryOutcome::Response(bytes) = &reply.outcome {

@@ -19,12 +19,13 @@ const UNREAD_MAX: usize = 64;
 pub(in crate::node) type Answer = (QueryToken, QueryAnswer);
 type NameFilter = Box<dyn Fn(&str) -> bool + Send + Sync>;
 
-/// A query that awaits this node's answer. Dropping it reports a failure to the origin.
+/// A query that awaits this node's answer. Dropping it unanswered reports a failure to the *origin*, the member that
+/// sent it.
 #[derive(Debug)]
 pub struct IncomingQuery {
     query: ReceivedQuery,
     received: Instant,
-    /// Sent on drop.
+    /// Sent on drop. The methods that set it consume the query, so it is sent at once.
     answer: Option<QueryAnswer>,
     answers: mpsc::UnboundedSender<Answer>,
 }
@@ -110,6 +111,7 @@ pub struct Responder(mpsc::Receiver<IncomingQuery>);
 impl Responder {
     pub(in crate::node) fn register(registry: &Weak<Responders>, accepts: NameFilter) -> Self {
         let (queue, receiver) = mpsc::channel(UNREAD_MAX);
+        // If the node has stopped, `queue` is dropped here, and the responder ends at once.
         if let Some(registry) = registry.upgrade() {
             registry.live().push(Registration { accepts, queue });
         }
@@ -146,6 +148,7 @@ struct Registration {
 pub(in crate::node) struct Responders(Mutex<Vec<Registration>>);
 
 impl Responders {
+    /// Locks the registrations, and removes those whose `Responder` was dropped.
     fn live(&self) -> MutexGuard<'_, Vec<Registration>> {
         let mut registrations = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         registrations.retain(|registration| !registration.queue.is_closed());

@@ -3,6 +3,8 @@
 //! Addresses have two sources. The *list* is configured, and its names are resolved again periodically. A *command*
 //! is one call of `Node::join`, whose caller waits for the outcomes. The protocol core dials the resolved
 //! addresses, its *seeds*, and retries them by itself.
+//!
+//! The setting `join_command` is not a command in this sense. It names a program whose output goes into the list.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -58,21 +60,23 @@ pub(in crate::node) struct Lookup {
 
 /// A command that waits until each of its addresses has answered.
 #[derive(Debug)]
-struct Pending {
+struct PendingCommand {
     number: u64,
     reply: oneshot::Sender<Vec<JoinResult>>,
     /// Number of lookups in progress.
     running_lookups: usize,
     /// The addresses that have their final outcome.
     settled: Vec<JoinResult>,
-    open: Vec<Open>,
+    open: Vec<OpenAddress>,
 }
 
-/// One address of a command, with its pending socket addresses and the best outcome so far.
+/// An address of a command that has resolved, but has no final outcome yet.
 #[derive(Debug)]
-struct Open {
+struct OpenAddress {
     address: String,
+    /// Those of its socket addresses that have no outcome yet.
     waiting: SortedSet<SocketAddr>,
+    /// The best outcome of the others, by `rank`.
     best: Option<JoinOutcome>,
 }
 
@@ -80,8 +84,11 @@ struct Open {
 #[derive(Debug)]
 pub(in crate::node) struct Joins {
     list: SortedSet<String>,
+    /// The IP families that the node can dial.
     family: Family,
+    /// Set if the node runs on an in-memory network, which then replaces DNS.
     host: Option<VirtualHost>,
+    /// When to resolve the list next. `Instant::ORIGIN` means at once, and `None` never.
     renew_at: Option<Instant>,
     /// Number of lookups in progress for the list.
     running_lookups: usize,
@@ -89,10 +96,11 @@ pub(in crate::node) struct Joins {
     submitted: SortedMap<String, SortedSet<SocketAddr>>,
     /// The socket addresses of the commands since the list was last replaced, oldest first.
     requested: Vec<SocketAddr>,
-    /// Whether an address may have ceased to be a seed.
+    /// Whether an address may have ceased to be a seed since `take_changed_seeds` last reported them.
     has_changed: bool,
     /// Whether the list still lacks the first output of the external program in the setting `join_command`.
     is_incomplete: bool,
+    /// The list entries whose last lookup failed.
     unresolved: SortedMap<String, ResolveError>,
     /// The last outcome of each socket address.
     outcomes: SortedMap<SocketAddr, (JoinOutcome, Option<ExchangeFault>)>,
@@ -101,9 +109,9 @@ pub(in crate::node) struct Joins {
     faults: SortedMap<SocketAddr, ExchangeFault>,
     /// The number of the latest join command.
     commands: u64,
-    pending: Vec<Pending>,
-    lookups: mpsc::Sender<Lookup>,
-    results: mpsc::Receiver<Lookup>,
+    pending: Vec<PendingCommand>,
+    lookup_sender: mpsc::Sender<Lookup>,
+    finished_lookups: mpsc::Receiver<Lookup>,
     tasks: JoinSet<()>,
 }
 
@@ -113,7 +121,7 @@ impl Joins {
         family: Family,
         host: Option<VirtualHost>,
     ) -> Self {
-        let (lookups, results) = mpsc::channel(16);
+        let (lookup_sender, finished_lookups) = mpsc::channel(16);
         Joins {
             list: list.into_iter().collect(),
             family,
@@ -129,13 +137,13 @@ impl Joins {
             faults: SortedMap::new(),
             commands: 0,
             pending: Vec::new(),
-            lookups,
-            results,
+            lookup_sender,
+            finished_lookups,
             tasks: JoinSet::new(),
         }
     }
 
-    /// Declares whether the first [`set_list`](Self::set_list) will complete the list.
+    /// Declares whether the list awaits the output of `join_command`, which [`set_list`](Self::set_list) will bring.
     pub(in crate::node) fn incomplete(self, is_incomplete: bool) -> Self {
         Joins {
             is_incomplete,
@@ -143,7 +151,7 @@ impl Joins {
         }
     }
 
-    /// Replaces the join list, and the addresses of earlier join requests. Late results for removed
+    /// Replaces the join list, and forgets the addresses of earlier commands. Late results for removed
     /// entries are ignored.
     pub(in crate::node) fn set_list(&mut self, list: Vec<String>) {
         self.list = list.into_iter().collect();
@@ -164,7 +172,7 @@ impl Joins {
     }
 
     /// All addresses that the core may still dial, so that it can drop its other seeds. Returns `None` if they have
-    /// not changed, or while lookups are running and the result would be incomplete.
+    /// not changed, or while the result would be incomplete because the list or its lookups are.
     pub(in crate::node) fn take_changed_seeds(&mut self) -> Option<Vec<SocketAddr>> {
         if self.is_incomplete || self.running_lookups > 0 || !std::mem::take(&mut self.has_changed)
         {
@@ -213,7 +221,7 @@ impl Joins {
         let addresses: SortedSet<String> = addresses.into_iter().collect();
         self.commands += 1;
         let number = self.commands;
-        self.pending.push(Pending {
+        self.pending.push(PendingCommand {
             number,
             reply,
             running_lookups: addresses.len(),
@@ -223,13 +231,15 @@ impl Joins {
         for address in addresses {
             self.spawn_lookup(address, Requester::Command(number));
         }
+        // A command without addresses is complete already.
         self.answer_complete();
     }
 
     /// Uses one task per name, so that a slow one does not delay the others.
     fn spawn_lookup(&mut self, address: String, requester: Requester) {
+        // Finished tasks stay in the set until they are joined.
         while self.tasks.try_join_next().is_some() {}
-        let lookups = self.lookups.clone();
+        let lookup_sender = self.lookup_sender.clone();
         let family = self.family;
         let host = self.host.clone();
         self.tasks.spawn_boxed(async move {
@@ -243,7 +253,7 @@ impl Joins {
                 requester,
             };
             // An error means that the driver has stopped.
-            let _ = lookups.send(lookup).await;
+            let _ = lookup_sender.send(lookup).await;
         });
     }
 
@@ -264,11 +274,12 @@ impl Joins {
 
     /// Waits for a result to pass to [`take`](Self::take).
     pub(in crate::node) async fn next_lookup(&mut self) -> Option<Lookup> {
-        self.results.recv().await
+        self.finished_lookups.recv().await
     }
 
+    /// Like `next_lookup`, but does not wait.
     pub(in crate::node) fn queued_lookup(&mut self) -> Option<Lookup> {
-        self.results.try_recv().ok()
+        self.finished_lookups.try_recv().ok()
     }
 
     /// Processes a lookup result and returns the addresses to join.
@@ -278,6 +289,7 @@ impl Joins {
                 self.take_for_command(number, lookup.address, lookup.found)
             }
             Requester::List => {
+                // The count may already be 0, because `set_list` resets it while lookups are running.
                 self.running_lookups = self.running_lookups.saturating_sub(1);
                 self.has_changed = true;
                 self.warn_unresolved(&lookup.address, &lookup.found);
@@ -293,6 +305,7 @@ impl Joins {
         address: String,
         found: Result<Vec<SocketAddr>, ResolveError>,
     ) -> Vec<SocketAddr> {
+        // After a failed lookup, the entry's previous addresses stay seeds.
         let Ok(found) = found else {
             return Vec::new();
         };
@@ -328,7 +341,7 @@ impl Joins {
 
         let asked = match found {
             Ok(found) => {
-                pending.open.push(Open {
+                pending.open.push(OpenAddress {
                     address,
                     waiting: found.iter().copied().collect(),
                     best: None,
@@ -354,7 +367,7 @@ impl Joins {
         asked
     }
 
-    /// Logs once when a name stops resolving and once when it recovers.
+    /// Updates `unresolved`. Logs when a name stops resolving, when its error changes, and when it recovers.
     fn warn_unresolved(&mut self, address: &str, found: &Result<Vec<SocketAddr>, ResolveError>) {
         match found {
             Err(error) if self.unresolved.get(address) != Some(error) => {
@@ -377,7 +390,8 @@ impl Joins {
         self.faults.clear();
     }
 
-    /// One attempt for each socket address of the join list, and for each name that does not resolve.
+    /// One attempt for each socket address of the join list, and for each name that has not resolved yet or whose
+    /// last lookup failed.
     pub(in crate::node) fn attempts(&self) -> Vec<JoinAttempt> {
         let mut attempts = Vec::new();
         for address in &self.list {
@@ -405,8 +419,8 @@ impl Joins {
         attempts
     }
 
-    /// Keeps `outcome`, and logs it unless it repeats a failure.
-    fn record(&mut self, address: SocketAddr, outcome: &JoinOutcome) {
+    /// Keeps `outcome`. It is logged if it is a success or differs from the last, so that retries do not fill the log.
+    fn keep_and_log(&mut self, address: SocketAddr, outcome: &JoinOutcome) {
         if self.outcomes.len() > OUTCOMES_MAX {
             let is_listed =
                 |address: &SocketAddr| self.submitted.values().any(|found| found.contains(address));
@@ -415,15 +429,15 @@ impl Joins {
 
         let fault = self.faults.get(&address).copied();
         let latest = (outcome.clone(), fault);
-        if joined(Some(outcome)) || self.outcomes.get(&address) != Some(&latest) {
+        if is_success(Some(outcome)) || self.outcomes.get(&address) != Some(&latest) {
             attempt::log(address, outcome, fault);
         }
         self.outcomes.insert(address, latest);
     }
 
-    /// Records the outcome of joining through `address`.
+    /// Records the outcome of joining through `address`, and passes it to the commands that wait for it.
     pub(in crate::node) fn settle(&mut self, address: SocketAddr, outcome: &JoinOutcome) {
-        self.record(address, outcome);
+        self.keep_and_log(address, outcome);
 
         for open in self
             .pending
@@ -446,9 +460,9 @@ impl Joins {
     /// Answers the commands whose addresses all have an outcome. For a name, the first successful join suffices.
     fn answer_complete(&mut self) {
         for pending in &mut self.pending {
-            let (done, open): (Vec<Open>, Vec<Open>) = std::mem::take(&mut pending.open)
+            let (done, open): (Vec<OpenAddress>, Vec<OpenAddress>) = std::mem::take(&mut pending.open)
                 .into_iter()
-                .partition(|open| open.waiting.is_empty() || joined(open.best.as_ref()));
+                .partition(|open| open.waiting.is_empty() || is_success(open.best.as_ref()));
             pending.open = open;
             pending
                 .settled
@@ -475,11 +489,11 @@ pub(in crate::node) enum Joined {
     Yes,
 }
 
-fn joined(outcome: Option<&JoinOutcome>) -> bool {
+fn is_success(outcome: Option<&JoinOutcome>) -> bool {
     matches!(outcome, Some(JoinOutcome::Joined { .. }))
 }
 
-/// Smaller is better.
+/// Decides which outcome is reported for a name with several addresses. Smaller is better.
 fn rank(outcome: &JoinOutcome) -> u8 {
     match outcome {
         JoinOutcome::Joined { .. } => 0,

@@ -67,6 +67,7 @@ impl ResolvConf {
 
     /// The absolute names to try for `name`, in order.
     pub(super) fn candidates(&self, name: &str) -> Vec<String> {
+        // A trailing dot makes a name absolute, so the search domains do not apply.
         if let Some(full) = name.strip_suffix('.') {
             return vec![full.to_owned()];
         }
@@ -78,8 +79,8 @@ impl ResolvConf {
             .map(|domain| format!("{name}.{domain}"))
             .collect();
 
-        let first = name.matches('.').count() >= self.ndots;
-        let place = if first { 0 } else { candidates.len() };
+        let is_tried_first = name.matches('.').count() >= self.ndots;
+        let place = if is_tried_first { 0 } else { candidates.len() };
         candidates.insert(place, name.to_owned());
         candidates
     }
@@ -93,8 +94,9 @@ fn server(ip: &str) -> Option<SocketAddr> {
         .ok()
 }
 
-/// Replaces the zone of a scoped address by its index. The parser rejects interface names with
-/// punctuation, such as `br-lan` and `eth0.100`.
+/// Replaces the interface name in a scoped IPv6 address by its index, so that `fe80::1%br-lan` becomes, say,
+/// `fe80::1%3`. Any other word is unchanged. The `resolv_conf` crate rejects interface names with punctuation, such as
+/// `br-lan` and `eth0.100`.
 fn with_numeric_zone(word: &str) -> String {
     match word
         .split_once('%')

@@ -173,6 +173,7 @@ async fn look_up(text: &str) -> Result<Vec<SocketAddr>, String> {
 }
 
 async fn look_up_host(host: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
+    // With `Stale::Refuse`, a slow lookup is awaited instead of being replaced by the name's previous addresses.
     static RESOLVER: Resolver = Resolver::new();
     let found = timeout(RESOLVE_TIMEOUT, RESOLVER.resolve(host, port, Stale::Refuse));
     found.await.map_err(|_| TIMED_OUT)?

@@ -18,7 +18,7 @@ const TARGETS_MAX: usize = 64;
 const DATAGRAM_BYTES: usize = 65_536;
 const TCP_FAILED: &str = "the answer is truncated and TCP failed; allow TCP to the name server";
 
-type Answer = Message<Vec<u8>>;
+type DnsMessage = Message<Vec<u8>>;
 
 /// The data of an SRV record.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -71,13 +71,14 @@ async fn look_up_absolute(name: &str, conf: &ResolvConf) -> Result<Vec<Target>, 
     }
 }
 
-fn question(name: &str) -> Result<Answer, String> {
+fn question(name: &str) -> Result<DnsMessage, String> {
     let invalid =
         |error: &dyn std::fmt::Display| format!("{name} is not a valid DNS name: {error}");
     let name = Name::vec_from_str(name).map_err(|error| invalid(&error))?;
     let id = random_id().map_err(|error| error.to_string())?;
     let mut builder = MessageBuilder::new_vec().question();
     builder.header_mut().set_id(id);
+    // RD stands for "recursion desired".
     builder.header_mut().set_rd(true);
     builder
         .push((&name, Rtype::SRV, Class::IN))
@@ -85,8 +86,9 @@ fn question(name: &str) -> Result<Answer, String> {
     Message::from_octets(builder.finish()).map_err(|error| error.to_string())
 }
 
-/// Queries the servers in turn until one gives a definite answer.
-async fn ask(question: &Answer, conf: &ResolvConf) -> Result<Answer, String> {
+/// Queries the servers in turn until one gives a definite answer, which may be "no such name".
+/// Each server is tried up to `conf.attempts` times.
+async fn ask(question: &DnsMessage, conf: &ResolvConf) -> Result<DnsMessage, String> {
     let client = Client {
         timeout: conf.timeout,
         datagram_bytes: DATAGRAM_BYTES,
@@ -100,7 +102,7 @@ async fn ask(question: &Answer, conf: &ResolvConf) -> Result<Answer, String> {
     for server in conf.servers.repeat(conf.attempts as usize) {
         let answer = match client.exchange(server, question.as_slice(), accept).await {
             Ok(Reply::Whole(answer)) => Ok(answer),
-            // One target is enough to join.
+            // The answer was truncated, and the retry over TCP failed. One target is enough to join, though.
             Ok(Reply::Truncated(part, _)) if !targets(&part).is_empty() => Ok(part),
             Ok(Reply::Truncated(..)) => Err(io::Error::other(TCP_FAILED).into()),
             Err(failure) => Err(failure),
@@ -119,7 +121,7 @@ async fn ask(question: &Answer, conf: &ResolvConf) -> Result<Answer, String> {
 
 /// The targets in `answer`, following CNAMEs. The target `.` means that there is no service, and port 0 cannot be
 /// dialled, so both are left out.
-fn targets(answer: &Answer) -> Vec<Target> {
+fn targets(answer: &DnsMessage) -> Vec<Target> {
     let (Some(name), Ok(records)) = (answer.canonical_name(), answer.answer()) else {
         return Vec::new();
     };

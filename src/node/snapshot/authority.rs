@@ -6,6 +6,10 @@
 //! - [`may_answer`](Snapshot::may_answer): is the table fit to report what it contains?
 //! - [`may_deny`](Snapshot::may_deny): is it so complete that whatever it lacks does not exist?
 //!
+//! Both depend on the node's `ClusterView`. A node in contact with its cluster (`Whole`) may answer, and usually deny.
+//! One that is cut off (`Alone`) may only answer. One that is still looking for its cluster, or is no member, may do
+//! neither.
+//!
 //! A leaving node still answers. It keeps the rows from [before its leave](Snapshot::rows_before_leave), so that the
 //! removal of its own instances does not empty a lookup.
 
@@ -42,7 +46,7 @@ pub(crate) struct Authority {
 /// The state at the start of this node's leave.
 #[derive(Debug)]
 pub(crate) struct LeaveStart {
-    /// The rows of this node and its alive peers at that time.
+    /// The rows of this node and its alive peers at that time. The peers are kept because they may leave along with it.
     rows: Vec<MemberView>,
     /// The period from the start to the timeout.
     pub(crate) period: Range<Instant>,

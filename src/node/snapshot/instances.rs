@@ -2,7 +2,8 @@
 //!
 //! This module gathers the candidates, and `decide` chooses among them by their `Tier`, which is the confidence
 //! that an instance is running. A member whose network link loses packets *marks* it as faulty, and lookups then
-//! prefer other members' instances.
+//! prefer other members' instances. An instance can be tied to a lock by a *lease*, so that only the instance of the
+//! lock's latest holder is offered.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -126,8 +127,9 @@ pub(crate) struct Provider<'a, T, F> {
 /// Instances with their health.
 type Serving = Vec<(ServiceInstance, Health)>;
 
-/// Whether an instance can affect a lookup. One with a critical check gets no traffic. If it is offered under a
-/// lock, though, its lease still shows that the instance of the lock's former holder is outdated.
+/// Whether an instance can affect a lookup. One with a critical check gets no traffic, so it usually cannot. The
+/// exception is one with a lease: if a lock has moved from member A to B, the lease of B's instance shows that A's
+/// is outdated, even while B's is critical.
 fn matters(health: Health, lease: Option<Lease<'_>>) -> bool {
     health != Health::Critical || lease.is_some()
 }
@@ -143,7 +145,8 @@ pub(crate) fn serving(set: &ServiceSet, name: &str) -> Serving {
 }
 
 impl Selection {
-    /// The usable instances of the selected `providers`. `origin` has the tags of the member that asks.
+    /// The candidates among the instances of the `providers` that have the selected tags. `origin` has the tags of
+    /// the member that asks.
     pub(crate) fn candidates<'a, T: TagMap + 'a, F: FnOnce(&str) -> Serving>(
         &self,
         origin: Option<&T>,
@@ -159,6 +162,7 @@ impl Selection {
 
         let mut candidates = Vec::new();
         for provider in providers {
+            // A member without a tier, such as one in maintenance, offers nothing, so its services are not decoded.
             if provider.state.best_tier().is_none() || !self.has_tags(provider.tags) {
                 continue;
             }
@@ -188,6 +192,7 @@ impl Selection {
         candidates
     }
 
+    /// Applies the selection's conditions on instances, and then decides about the remaining `candidates`.
     pub(super) fn decide(&self, mut candidates: Vec<KnownInstance>) -> Decision<KnownInstance> {
         candidates.retain(|candidate| {
             self.accepts(&candidate.found.instance)
@@ -196,11 +201,11 @@ impl Selection {
         let policy = Policy {
             keep_suspects: self.keep_suspects,
             only_passing: false,
+            // These callers cannot take an error, so an isolated node offers even the instances that it cannot see.
             accepts_hidden: true,
             nearby: self.nearby,
         };
-        // `Knowledge` only decides whether an empty result may be reported as such. These callers get a list in any
-        // case.
+        // `Knowledge` only decides whether an empty result should become an error, so its value is irrelevant here.
         decide(candidates, Knowledge::Partial, policy)
     }
 
@@ -211,7 +216,7 @@ impl Selection {
 }
 
 /// The part of `instances` from which a balancer chooses: those without a faulty link, which come first in the
-/// list. If too few of them are healthy to replace each of the others, it is the whole list.
+/// list. That takes one healthy instance among them for each that is left out. Otherwise it is the whole list.
 pub(crate) fn preferred<T: Deref<Target = DiscoveredInstance>>(instances: &[T]) -> &[T] {
     let unmarked = &instances[..instances.partition_point(|instance| !instance.has_faulty_link)];
     let healthy = unmarked
@@ -275,6 +280,7 @@ impl Snapshot {
         selection.choose(self.cached_candidates(selection, MemberView::state, cache))
     }
 
+    /// The candidates, read through `cache`. `state` gives the condition of each member.
     pub(super) fn cached_candidates<'a>(
         &'a self,
         selection: &Selection,
@@ -292,6 +298,7 @@ impl Snapshot {
         })
     }
 
+    /// The candidates of all members with metadata. `serving` decodes one member's instances of the named service.
     fn candidates<'a>(
         &'a self,
         selection: &Selection,

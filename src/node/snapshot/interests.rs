@@ -1,5 +1,7 @@
 //! Records which services are awaited, so that changes of the others wake no thread.
 //!
+//! A *reader* is a task that waits for a change, such as a blocking HTTP query. The *driver* publishes the snapshots.
+//!
 //! A reader registers its interest and then loads the snapshot. The driver stores a snapshot and then looks for
 //! interests. So either the reader sees the new snapshot or the driver sees the interest, and no change is missed.
 
@@ -36,6 +38,7 @@ pub(crate) enum Interest {
 /// The interests of a node's readers.
 #[derive(Clone)]
 pub(crate) struct Interests {
+    /// The number of waiting readers for each interest.
     readers: Arc<Mutex<BTreeMap<Interest, usize>>>,
     changes: watch::Receiver<u64>,
 }
@@ -51,7 +54,7 @@ impl Interests {
         }
     }
 
-    /// Watches the snapshot's index. Changes without an interest are reported late, in batches.
+    /// Watches the snapshot's index. Changes in which no reader is interested are reported late, in batches.
     pub(crate) fn changes(&self) -> watch::Receiver<u64> {
         self.changes.clone()
     }

@@ -1,7 +1,9 @@
 //! Remembers the failures of services that the member table no longer shows.
 //!
-//! A service without instances is down if the last one had been failing for a minute when it
-//! disappeared, or if its member had failed. Anything else looks the same as an orderly stop.
+//! The table cannot tell a service that has crashed from one that was shut down, because neither has instances. Such a
+//! service is *down*, and has a `Loss`, if its last instance had been failing for a minute when it disappeared, or if
+//! that instance's member had failed. Anything else counts as an orderly stop, as does the removal of an
+//! instance that an operator has *drained*, that is, taken out of service.
 //!
 //! This module also counts the failures of each instance, to find those that *flap*: fail and recover repeatedly.
 
@@ -81,20 +83,22 @@ pub(crate) struct Outages {
     /// The lost last instance of each service, by the service's lower-case name. An entry stays when the service
     /// has instances again, so readers must check the table first.
     losses: BTreeMap<String, Loss>,
+    /// By member and instance ID, as is `onsets`.
     failures: BTreeMap<(NodeName, String), Failures>,
-    /// The start of each instance's current failure. One without an entry counts as failing for long.
+    /// The start of each instance's current failure.
     onsets: BTreeMap<(NodeName, String), Onset>,
-    /// By the service's lower-case name, the failure that its last removed instance was in. A replacement
-    /// that never passes continues it.
+    /// By the service's lower-case name, the period for which its last removed instance had been failing. In a crash
+    /// loop, each replacement may fail for only seconds. One that never passes continues this period, so that together
+    /// they reach `OUTAGE_MIN`.
     interrupted: BTreeMap<String, Range<Instant>>,
     flaps: u64,
-    /// The members whose indexed services are those of a process that has ended.
+    /// The members whose process has ended, or is suspected to have, while its services are still the latest known.
     ended: BTreeMap<NodeName, End>,
 }
 
 impl Outages {
-    /// Notes a change of `member`. `keys` name the instances and checks that differ between its `old` and `new`
-    /// services.
+    /// Notes a change of `member`. `old` and `new` are its services before and after, and `keys` name the instances
+    /// and checks that differ between them.
     pub(in crate::node) fn on_change(
         &mut self,
         member: &MemberView,
@@ -103,10 +107,10 @@ impl Outages {
         now: SystemTime,
     ) {
         if member.status == Status::Left {
-            // A member that leaves was running, even if this node could not reach it.
+            // A member that leaves was running, even if this node could not reach it, so an earlier `Failed` is void.
             let earlier = self.ended.insert(member.name.clone(), End::Left);
             let end = earlier.filter(|&end| end != End::Failed);
-            return self.remove(&member.name, excuse(end, member), old, old.instances());
+            return self.note_disappearance(&member.name, planned_if_in_maintenance(end, member), old, old.instances());
         }
 
         self.remove_vanished(member, [old, new], keys);
@@ -133,9 +137,9 @@ impl Outages {
             let successor = new.instance(instance.id());
             successor.is_none_or(|next| !next.name().eq_ignore_ascii_case(instance.name()))
         };
-        self.remove(
+        self.note_disappearance(
             &member.name,
-            excuse(end, member),
+            planned_if_in_maintenance(end, member),
             old,
             old.select(keys).filter(is_gone),
         );
@@ -152,7 +156,7 @@ impl Outages {
         // A failure after a restart or during maintenance is no sign of flapping.
         let counts_failures =
             old.generation() == new.generation() && member.maintenance_until.is_none();
-        let window = member
+        let maintenance_left = member
             .maintenance_until
             .map(|until| until.duration_since(now).unwrap_or_default());
         // `keys` is empty for a new member, all of whose instances are new. Node checks and maintenance also
@@ -170,7 +174,8 @@ impl Outages {
             let before = old.instance(instance.id()).map(IndexedInstance::health);
             let key = || (member.name.clone(), instance.id().to_owned());
             if instance.health() == Health::Critical && !new.is_drained(instance) {
-                self.note_onset(key(), before.is_none(), window);
+                let is_initial = before.is_none();
+                self.note_onset(key(), is_initial, maintenance_left);
                 let has_just_failed = before.is_some_and(|health| health != Health::Critical);
                 if counts_failures && has_just_failed {
                     self.count_failure(key(), instance.name());
@@ -183,8 +188,8 @@ impl Outages {
 
     /// Notes whether the process of `member` has ended.
     fn note_status(&mut self, member: &MemberView) {
-        // A suspicion counts, because a crashed agent may restart before it is dead. One that announces a restart
-        // stays alive.
+        // A suspicion counts, because a crashed agent may restart before it is declared dead. An orderly restart is
+        // announced, and causes no suspicion. A status that this node decided while isolated proves nothing.
         if member.status != Status::Alive && !member.isolated_verdict {
             let end = match member.maintenance_until {
                 Some(_) => End::Planned,
@@ -200,7 +205,7 @@ impl Outages {
     /// Notes that `member` is no longer listed with its `services`.
     pub(in crate::node) fn on_removal(&mut self, member: &NodeName, services: &ServiceIndex) {
         let end = self.ended.remove(member);
-        self.remove(member, end, services, services.instances());
+        self.note_disappearance(member, end, services, services.instances());
     }
 
     /// The members whose process has ended. Their rows expire without an event, so the caller must look for them.
@@ -209,7 +214,7 @@ impl Outages {
     }
 
     /// Records the disappearance of `instances`. `end` is `None` if their member's process is still running.
-    fn remove<'a>(
+    fn note_disappearance<'a>(
         &mut self,
         member: &NodeName,
         end: Option<End>,
@@ -246,20 +251,21 @@ impl Outages {
         let key = (member.clone(), instance.id().to_owned());
         let service = instance.name().to_ascii_lowercase();
         self.failures.remove(&key);
-        let earlier = self.interrupted.remove(&service);
+        let predecessor_failure = self.interrupted.remove(&service);
 
         let onset = match (end, self.onsets.remove(&key)) {
             _ if services.is_drained(instance) => return Outcome::Drained,
             (Some(End::Failed), _) => return Outcome::Lost,
-            // Without a recorded onset, the instance counts as failing for long.
+            // A critical instance whose onset is unknown, as after `trim`, counts as having failed for long enough.
             (None, None) if instance.health() == Health::Critical => return Outcome::Lost,
             (None, Some(onset)) => onset,
+            // The end was planned, or the instance was healthy.
             _ => return Outcome::Stopped,
         };
 
-        // A replacement that has never passed continues the failure of its predecessor, as in a crash loop.
+        // An instance continues its predecessor's failure if it appeared soon after it, and has never passed.
         let continued =
-            earlier.filter(|failure| onset.is_initial && onset.at < failure.end + OUTAGE_MIN);
+            predecessor_failure.filter(|failure| onset.is_initial && onset.at < failure.end + OUTAGE_MIN);
         let start = continued.map_or(onset.at, |failure| failure.start.min(onset.at));
         self.interrupted.insert(service, start..Instant::now());
         trim(&mut self.interrupted, |failure| Some(failure.end));
@@ -289,21 +295,21 @@ impl Outages {
         trim(&mut self.losses, |loss| Some(loss.at));
     }
 
-    /// Records when `instance` began to fail. `window` is the remaining time of the member's maintenance, during
-    /// which a failure does not count. No event reports the end of the window, so the onset is set to that time in
-    /// advance.
+    /// Records when `instance` began to fail. A failure does not count during the member's maintenance. No event
+    /// reports the end of that, so the onset is set to that time in advance, and moves back to now if the maintenance
+    /// ends early.
     fn note_onset(
         &mut self,
         instance: (NodeName, String),
         is_initial: bool,
-        window: Option<Duration>,
+        maintenance_left: Option<Duration>,
     ) {
         let at = Instant::now();
         let onset = self
             .onsets
             .entry(instance)
             .or_insert(Onset { at, is_initial });
-        onset.at = window.map_or(onset.at.min(at), |remaining| at + remaining);
+        onset.at = maintenance_left.map_or(onset.at.min(at), |remaining| at + remaining);
         trim(&mut self.onsets, |onset| Some(onset.at));
     }
 
@@ -312,6 +318,7 @@ impl Outages {
             service: service.into(),
             times: VecDeque::new(),
         });
+        // `times` keeps at most `FAILURES_MIN` failures within the window, so the instance flaps when it is full.
         times.retain(|at| at.elapsed() < FAILURE_WINDOW);
         times.drain(..times.len().saturating_sub(FAILURES_MIN - 1));
         times.push_back(Instant::now());
@@ -321,7 +328,7 @@ impl Outages {
         });
     }
 
-    /// Forgets the loss of `service`, and returns whether there was one.
+    /// Forgets the loss of `service`, and returns whether it had one that had not expired.
     pub(crate) fn retire(&mut self, service: &str) -> bool {
         let loss = self.losses.remove(&service.to_ascii_lowercase());
         loss.is_some_and(|loss| loss.at.elapsed() < LOSS_RETENTION)
@@ -340,6 +347,7 @@ impl Outages {
     pub(crate) fn flapping(&self) -> BTreeMap<String, Vec<(NodeName, String)>> {
         let mut found = BTreeMap::<_, Vec<_>>::new();
         for (instance, Failures { service, times }) in &self.failures {
+            // Only a full list has this entry, which is then the latest failure.
             if times
                 .get(FAILURES_MIN - 1)
                 .is_some_and(|at| at.elapsed() < FLAP_RETENTION)
@@ -360,7 +368,7 @@ impl Outages {
 }
 
 /// Counts what happens to `member` during its maintenance window as planned.
-fn excuse(end: Option<End>, member: &MemberView) -> Option<End> {
+fn planned_if_in_maintenance(end: Option<End>, member: &MemberView) -> Option<End> {
     match end {
         None | Some(End::Failed) if member.maintenance_until.is_some() => Some(End::Planned),
         end => end,

@@ -42,7 +42,7 @@ pub struct Quality {
 /// Accumulates the data for [`Quality`].
 #[derive(Debug, Default)]
 pub(in crate::node) struct Record {
-    /// Histogram of detection times.
+    /// Histogram of detection times: the number of deaths by `bucket`.
     silences: SortedMap<u32, u64>,
     last_mistake: Option<Mistake>,
 }
@@ -97,7 +97,7 @@ impl Record {
     }
 }
 
-/// The index of the histogram bucket for `length`.
+/// The index of the histogram bucket for `length`. Bucket `i` ends at `SHORTEST * BUCKET_RATIO^i`.
 fn bucket(length: Duration) -> u32 {
     let times = length.clamp(SHORTEST, LONGEST).as_secs_f64() / SHORTEST.as_secs_f64();
     (times.ln() / BUCKET_RATIO.ln()).ceil() as u32

@@ -19,7 +19,7 @@ const RINGS_MAX: usize = 16;
 pub(in crate::node) struct RingTracker {
     selection: Selection,
     cursor: RowCursor,
-    /// In table order.
+    /// One for each member of the last snapshot, in the same order, which is by name.
     rows: Vec<Row>,
     ring: Ring,
 }
@@ -29,6 +29,7 @@ struct Row {
     name: NodeName,
     /// The metadata from which `entry` was made, kept only to compare pointers. It is empty for an absent member.
     source: Weak<Metadata>,
+    /// `None` if the member is not on this ring.
     entry: Option<RingMember>,
 }
 
@@ -44,6 +45,7 @@ impl RingTracker {
 
     /// Moves on to `snapshot`, and returns its ring.
     pub(in crate::node) fn advance(&mut self, snapshot: &Snapshot) -> Ring {
+        // A node that does not know its peers yet would claim every key.
         if !snapshot.knows_owners() {
             return Ring::default();
         }
@@ -72,6 +74,7 @@ impl RingTracker {
         self.ring.clone()
     }
 
+    /// The row of `member`. The previous one is reused if it was made from the same metadata.
     fn row(&self, snapshot: &Snapshot, member: &MemberView) -> Row {
         let metadata = if member.is_present() {
             member.metadata.as_ref()
@@ -110,6 +113,7 @@ impl RingCache {
     ) -> Ring {
         let tracker = self.tracker(selection, history);
         let mut tracker = tracker.lock().unwrap_or_else(PoisonError::into_inner);
+        // The snapshot is loaded under the lock, so the tracker never goes back to an older one.
         tracker.advance(&latest.load())
     }
 

@@ -1,4 +1,6 @@
 //! Tells the readers of snapshots which rows have changed, so that they need not compare them all.
+//!
+//! A *row* is one member's entry in `Snapshot::members`. The *publisher* is the part of the node that makes snapshots.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -9,13 +11,13 @@ use super::Snapshot;
 /// The number of snapshots by which a reader can fall behind before it must read every row.
 const SNAPSHOTS_MAX: usize = 64;
 
-/// Identifies a snapshot by its index and its time. The snapshot itself is not held, because the driver's publisher
-/// reuses the rows of a snapshot once nobody refers to it.
-type Mark = (u64, Instant);
+/// Identifies a snapshot by its index and its time. The index alone would not do, because it counts only some kinds
+/// of change. The snapshot itself is not held, because the publisher reuses its rows once nobody refers to it.
+type SnapshotId = (u64, Instant);
 
 /// A snapshot, and the positions of the rows in which it differs from the one before.
 struct Step {
-    mark: Mark,
+    id: SnapshotId,
     replaced: Vec<usize>,
 }
 
@@ -27,10 +29,10 @@ pub(crate) struct RowHistory(Arc<Mutex<VecDeque<Step>>>);
 #[derive(Default)]
 pub(crate) struct RowCursor {
     history: RowHistory,
-    last: Option<Mark>,
+    last: Option<SnapshotId>,
 }
 
-fn mark(snapshot: &Snapshot) -> Mark {
+fn id_of(snapshot: &Snapshot) -> SnapshotId {
     (snapshot.index, snapshot.made)
 }
 
@@ -44,7 +46,7 @@ impl RowHistory {
             steps.pop_front();
         }
         steps.push_back(Step {
-            mark: mark(snapshot),
+            id: id_of(snapshot),
             replaced: replaced.unwrap_or_default(),
         });
     }
@@ -66,10 +68,11 @@ impl RowCursor {
     /// Moves on to `snapshot`, and returns the positions of the rows that were replaced on the way.
     /// After `None`, any row may have been replaced, added or removed.
     pub(crate) fn advance(&mut self, snapshot: &Snapshot) -> Option<BTreeSet<usize>> {
-        let last = self.last.replace(mark(snapshot))?;
+        let last = self.last.replace(id_of(snapshot))?;
         let steps = self.history.lock();
-        let to = steps.iter().rposition(|step| step.mark == mark(snapshot))?;
-        let from = steps.range(..=to).rposition(|step| step.mark == last)?;
+        let to = steps.iter().rposition(|step| step.id == id_of(snapshot))?;
+        let from = steps.range(..=to).rposition(|step| step.id == last)?;
+        // The reader has already seen the changes of the step `from`.
         let passed = steps.range(from..=to).skip(1);
         Some(passed.flat_map(|step| &step.replaced).copied().collect())
     }

@@ -144,6 +144,7 @@ impl Selection {
         self.instance_tags.iter().all(has_tag) && self.instance_meta.iter().all(has_meta)
     }
 
+    /// The first instance of the selected service that has no critical check and fulfils the conditions on instances.
     fn first_instance<'a>(&'a self, set: &'a ServiceSet) -> Option<&'a ServiceInstance> {
         set.serving(self.service()?)
             .find(|instance| self.accepts(instance))
@@ -170,15 +171,15 @@ impl Selection {
         tags: &impl TagMap,
         instance: Option<&ServiceInstance>,
     ) -> RingMember {
-        let tag = instance.and_then(|instance| instance.tag(WEIGHT_TAG));
+        let instance_tag = instance.and_then(|instance| instance.tag(WEIGHT_TAG));
         RingMember {
             name: name.clone(),
             zone: tags.value(ZONE_TAG).map(Into::into),
             // The instance's weight tag wins, then its weight field, then the member's tag. The field defaults to
             // 1, so that value counts as not set.
             weight: match instance {
-                Some(instance) if tag.is_none() && instance.weight != 1 => instance.weight.into(),
-                _ => weight_of(tag.or_else(|| tags::get(tags, WEIGHT_TAG))),
+                Some(instance) if instance_tag.is_none() && instance.weight != 1 => instance.weight.into(),
+                _ => weight_of(instance_tag.or_else(|| tags::get(tags, WEIGHT_TAG))),
             },
         }
     }
@@ -232,8 +233,10 @@ impl MemberView {
         self.status.is_active() || self.isolated_verdict
     }
 
-    /// Whether the member belongs on rings. If peers cannot reach this node's address, they list it as dead and
-    /// give its keys to others, so it must not claim them although it lists itself as alive.
+    /// Whether the member belongs on rings: it is present and has metadata.
+    ///
+    /// The exception is this node while it has the attribute `Unreachable`. Its peers cannot reach its address, list it
+    /// as dead and give its keys to others, so it must not claim them although it lists itself as alive.
     pub(crate) fn owns_keys(&self) -> bool {
         self.metadata.as_deref().is_some_and(|metadata| {
             let is_unreachable = self.local && metadata.attribute(Attribute::Unreachable).is_some();
@@ -270,7 +273,8 @@ impl Snapshot {
         )
     }
 
-    /// Whether the table is fit to assign keys. A node that does not know its peers would claim all.
+    /// Whether the table is fit to assign keys. A node that has not joined, or is `returning` (still looking for its
+    /// peers, as after a restart), would claim all of them.
     pub(crate) fn knows_owners(&self) -> bool {
         matches!(self.node.readiness, Readiness::Ready | Readiness::Leaving) && !self.node.returning
     }

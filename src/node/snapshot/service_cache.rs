@@ -1,7 +1,7 @@
 //! Shares the members' indexed services between the driver and the readers of its snapshots.
 //!
-//! A `ServiceIndex` is read from a member's metadata. Building it from an earlier index is cheaper than from
-//! scratch.
+//! The *driver* is the task that runs the protocol core. A `ServiceIndex` is built from a member's metadata, and lets
+//! a lookup decode only the instances that it needs. Building it from an earlier index is cheaper than from scratch.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -20,7 +20,7 @@ pub(crate) struct ServiceCache {
 
 impl ServiceCache {
     /// The index of the services in `metadata`. Unless it is cached, it is built with the help of the member's
-    /// cached index of another version, or else of `fallback`.
+    /// cached index of another version, or else of `fallback`. A new index is not stored.
     pub(crate) fn read(
         &self,
         member: &NodeName,
@@ -55,6 +55,7 @@ impl ServiceCache {
         self.lock().insert(member.hash(), services)
     }
 
+    /// Drops the entry of `member`, and notes the outages that the loss of its instances causes.
     pub(in crate::node) fn remove(&self, member: &NodeName) {
         #[cfg(feature = "daemon")]
         {
@@ -80,7 +81,7 @@ impl ServiceCache {
         self.lock().retain(|member, _| listed.contains(member));
     }
 
-    /// The failures that the entries have shown. The driver updates them, so hold the lock briefly.
+    /// The record of failed and flapping services. The driver updates them, so hold the lock briefly.
     #[cfg(feature = "daemon")]
     pub(crate) fn outages(&self) -> MutexGuard<'_, Outages> {
         self.outages.lock().unwrap_or_else(PoisonError::into_inner)

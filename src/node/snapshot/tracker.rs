@@ -1,11 +1,12 @@
 //! Tracks a service's instances through the times when their source has lost sight of the cluster.
 //!
-//! A node that lacks a part of the table cannot tell whether the missing members have failed. Their
+//! The *source* is a node whose snapshots are read, or an agent whose API is followed.
+//! A source that lacks a part of the table cannot tell whether the missing members have failed. Their
 //! instances therefore stay as they were. The instances of all other members follow the table.
 //!
 //! An instance's `Tier` is the confidence that it is running, and only the best tier gets traffic. An instance is
-//! *in doubt* if its member was lost with most of the cluster, but may still be running. `Hidden` is the worst
-//! tier.
+//! *in doubt* if its member was lost with most of the cluster, but may still be running. Tiers sort best first,
+//! so `>= Tier::InDoubt` means in doubt or `Hidden`, the worst tier, for which there is no evidence at all.
 
 use std::collections::BTreeSet;
 
@@ -33,6 +34,7 @@ pub(crate) enum Coverage {
 /// Combines successive observations.
 pub(crate) struct Tracker {
     selection: Selection,
+    /// The instances of the last observation, and the remembered ones of the members that it missed.
     candidates: Vec<KnownInstance>,
     /// The tier of the instances that receive traffic.
     tier: Option<Tier>,
@@ -68,6 +70,7 @@ impl Tracker {
             Coverage::Only(known) => !known.contains(member) && !listed.contains(member),
         };
 
+        // Only the instances of the missing members are remembered. The observation replaces all others.
         self.candidates.retain(|old| is_missing(&old.found.member));
 
         // A source that offers instances in doubt has checked the missing members, so its view is better than the
@@ -91,13 +94,15 @@ impl Tracker {
 }
 
 impl Snapshot {
+    /// The instances of the selected service in this snapshot, and the members for which that list is reliable.
     pub(in crate::node) fn observe<'a>(
         &'a self,
         selection: &Selection,
         cache: &ServiceCache,
     ) -> Observation {
         // An isolated node cannot vouch for its peers' instances. A client that starts now still needs a first list
-        // and cannot take an error, so it gets them in the tier `Hidden`.
+        // and cannot take an error, so it gets them in the tier `Hidden`. The flag `isolated` is also set if the node
+        // has not found its peers after a restart, so the rows must confirm that it has lost them.
         let is_isolated = self.node.isolated && is_isolated(&self.members);
         let state = |member: &'a MemberView| MemberCondition {
             doubt: self.authority.doubts.get(&member.name),
@@ -105,6 +110,7 @@ impl Snapshot {
             ..member.state()
         };
         let candidates = self.cached_candidates(selection, state, cache);
+        // A snapshot may deny that an instance exists only if its table is complete.
         let coverage = if self.may_deny() {
             Coverage::All
         } else {

@@ -13,9 +13,9 @@ const LOSSY: f64 = 0.15;
 const DEFAULT_ROUNDS: &[Round] = &[round(2, 3, 0), round(1, 2, 3), round(0, 2, 5)];
 const LARGE_ROUNDS: &[Round] = &[round(3, 4, 0), round(0, 2, 4), round(0, 2, 6)];
 const LOSSY_ROUNDS: &[Round] = &[round(4, 4, 0), round(2, 4, 4)];
-/// The schedule for forwarding a change of tags or services at low loss, which usually ends after the
-/// first round. At 1 % loss, a member misses the copies of all three predecessors once in a million times.
-/// The later rounds are wide, because only some members send them.
+/// The schedule for forwarding a change of tags or services at low loss. It usually ends after the first round, which
+/// suffices: at 1 % loss, a member misses the copies of all three predecessors once in a million times. A member sends
+/// the later rounds only if it has received fewer than three copies. Few members do, so those rounds are wide.
 pub const ROUTINE_ROUNDS: &[Round] = &[round(1, 3, 0), round(2, 4, 3), round(0, 4, 7)];
 /// The number of rounds in the longest schedule.
 pub const ROUNDS_MAX: usize = 3;

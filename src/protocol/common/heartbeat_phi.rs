@@ -55,8 +55,14 @@ pub fn phi_normal(elapsed: f64, mean: f64, sd: f64) -> f64 {
 }
 
 /// The phi of a silence when heartbeats are sent every `period` with jitter `sd` and each is lost
-/// with probability `loss` (below 1): -log10 of the sum over j of (1-p) p^j Q((t - (j+1) period) /
-/// sd).
+/// with probability `loss` (below 1).
+///
+/// The silence lasts this long if exactly `missed` heartbeats are lost and the next is still to come. The sum over all
+/// such cases is the *survival* probability, and phi is its -log10. With Q as the normal distribution's upper tail:
+///
+/// ```text
+/// survival = sum for missed = 0, 1, ... of (1 - loss) * loss^missed * Q((elapsed - (missed + 1) * period) / sd)
+/// ```
 ///
 /// Each missed heartbeat adds -log10 `loss`. With `loss` = 0 this equals [`phi_normal`].
 #[must_use]
@@ -66,17 +72,19 @@ pub fn phi_loss_aware(elapsed: f64, period: f64, sd: f64, loss: f64) -> f64 {
     }
 
     let ln_loss = log(loss);
-    let ln_kept = log1p(-loss);
-    let due = (elapsed / period).max(0.0);
-    if due > LOSS_PERIODS_MAX as f64 {
-        return (due * -ln_loss / LN_10).min(PHI_MAX);
+    let ln_delivery = log1p(-loss);
+    let heartbeats_due = (elapsed / period).max(0.0);
+    if heartbeats_due > LOSS_PERIODS_MAX as f64 {
+        return (heartbeats_due * -ln_loss / LN_10).min(PHI_MAX);
     }
 
-    // Terms far less probable than losing every due heartbeat are negligible.
-    let ln_least = due * ln_loss - NEGLIGIBLE;
+    // The sum is kept as a logarithm, because its terms would underflow. Terms far less probable than losing every
+    // due heartbeat are negligible.
+    let ln_negligible = heartbeats_due * ln_loss - NEGLIGIBLE;
     let mut ln_survival = f64::NEG_INFINITY;
     for missed in 0.. {
-        // The remaining terms sum to at most loss^missed, and exactly that once Q = 1.
+        // The remaining terms sum to at most loss^missed. The loop adds that and ends once it is exact, because Q = 1
+        // from here on, or once it is too small to matter.
         let ln_rest = f64::from(missed) * ln_loss;
         let z = (elapsed - (f64::from(missed) + 1.0) * period) / sd;
         if z < -CERTAIN_DEVIATIONS || ln_rest < ln_survival - NEGLIGIBLE {
@@ -85,10 +93,10 @@ pub fn phi_loss_aware(elapsed: f64, period: f64, sd: f64, loss: f64) -> f64 {
         }
 
         // Q(z) is below e^(-z²/2), which shows that a term is negligible without evaluating the tail.
-        if z > 0.0 && ln_rest - z * z / 2.0 < ln_least {
+        if z > 0.0 && ln_rest - z * z / 2.0 < ln_negligible {
             continue;
         }
-        ln_survival = ln_sum(ln_survival, ln_kept + ln_rest - neg_ln_tail(z));
+        ln_survival = ln_sum(ln_survival, ln_delivery + ln_rest - neg_ln_tail(z));
     }
 
     (-ln_survival / LN_10).clamp(0.0, PHI_MAX)
@@ -107,6 +115,7 @@ fn ln_sum(a: f64, b: f64) -> f64 {
 pub struct ArrivalWindow {
     mean: f32,
     variance: f32,
+    /// The number of samples, including the prior's, up to `WINDOW`.
     weight: u16,
 }
 
@@ -134,6 +143,7 @@ impl ArrivalWindow {
             difference = difference.min(LEARN_DEVIATIONS_MAX * self.deviation());
         }
 
+        // This is Welford's update. Once the weight stops growing, it becomes an exponential moving average.
         self.weight = (self.weight + 1).min(WINDOW);
         let share = 1.0 / f32::from(self.weight);
         self.mean += share * difference;

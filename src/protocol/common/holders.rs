@@ -1,8 +1,8 @@
 //! A bit set over the alive members of one table. It records the *holders*: the members that are known to have
 //! something, such as the same table or an event.
 //!
-//! Nodes with equal fingerprints have the same list of alive members, so an index means the same
-//! member on both. That does not hold across fingerprints, so any change clears the set.
+//! A *fingerprint* is the hash of a table. Nodes with equal fingerprints have the same list of alive members, so an
+//! index means the same member on both. That does not hold across fingerprints, so any change clears the set.
 //!
 //! A client that waits for the set to become complete adds a *request*, which asks all nodes to exchange their sets
 //! more often. It travels with the set, as a `Wish`.
@@ -46,13 +46,13 @@ struct Request {
 }
 
 impl HolderSet {
-    /// Whether the bits are about the table with this fingerprint.
+    /// Whether the bits are about the table with this fingerprint. Before `begin`, they are about none.
     #[must_use]
     pub fn is_about(&self, table: u64) -> bool {
         self.members > 0 && self.table == table
     }
 
-    /// Clears the set for a table with `members` alive members, and sets the local index `own`.
+    /// Clears the set for a table with `members` alive members, and adds this node's index `own`, if given.
     pub fn begin(&mut self, table: u64, members: usize, own: Option<usize>) {
         self.table = table;
         self.members = members;
@@ -135,7 +135,7 @@ impl HolderSet {
         if map.members as usize != self.members {
             return Err(Implausible);
         }
-        let mut bits = self.read(&map.places)?;
+        let mut bits = self.decode_places(&map.places)?;
         if let HolderPlaces::Missing(_) = map.places {
             bits.iter_mut().for_each(|word| *word = !*word);
             self.trim(&mut bits);
@@ -143,8 +143,8 @@ impl HolderSet {
         Ok(bits)
     }
 
-    /// Decodes received indices into bits.
-    fn read(&self, places: &HolderPlaces) -> Result<Vec<u64>, Implausible> {
+    /// The bits of the members that `places` names. For `Missing`, those are the members that are not holders.
+    fn decode_places(&self, places: &HolderPlaces) -> Result<Vec<u64>, Implausible> {
         let mut bits = vec![0; self.bits.len()];
         match places {
             HolderPlaces::Map(bytes) => {
@@ -154,6 +154,7 @@ impl HolderSet {
                 for (index, &byte) in bytes.iter().enumerate() {
                     bits[index / 8] |= u64::from(byte) << (index % 8 * 8);
                 }
+                // No bit may be set beyond the last member.
                 let before = bits.clone();
                 self.trim(&mut bits);
                 if bits != before {
@@ -190,12 +191,12 @@ impl HolderSet {
         }
         let missing = self.missing();
         // A list of the holders, or of the missing members, takes about a byte per entry. It is used if it is no
-        // longer than the bitmap.
-        let listed = self.held.min(missing) <= HOLDER_BYTES_MAX.min(self.members / 8);
-        let places = match listed {
+        // longer than the bitmap, and within the wire format's limit.
+        let uses_list = self.held.min(missing) <= HOLDER_BYTES_MAX.min(self.members / 8);
+        let places = match uses_list {
             true if missing < self.held => HolderPlaces::Missing(self.gaps(false).into()),
             true => HolderPlaces::Held(self.gaps(true).into()),
-            false if self.members.div_ceil(8) <= HOLDER_BYTES_MAX => self.map(),
+            false if self.members.div_ceil(8) <= HOLDER_BYTES_MAX => self.bitmap(),
             false => return Holders::Omitted,
         };
         let holders = Holders::Some(HolderMap {
@@ -209,13 +210,13 @@ impl HolderSet {
         holders
     }
 
-    fn map(&self) -> HolderPlaces {
+    fn bitmap(&self) -> HolderPlaces {
         let bytes = self.bits.iter().flat_map(|word| word.to_le_bytes());
         let bytes: Vec<u8> = bytes.take(self.members.div_ceil(8)).collect();
         HolderPlaces::Map(bytes.into())
     }
 
-    /// The delta-encoded indices whose bit equals `set`.
+    /// The indices whose bit equals `set`, each as the number of indices skipped before it: 2, 3, 7 become 2, 0, 3.
     fn gaps(&self, set: bool) -> Vec<u32> {
         let mut next = 0;
         let sought = self.bits.iter().map(|&word| if set { word } else { !word });
@@ -228,7 +229,8 @@ impl HolderSet {
         places.map(gap).collect()
     }
 
-    /// Requests an exchange every `pause` for the time `length`.
+    /// Requests an exchange every `pause` for the time `length`. If a request is active, the later end and the shorter
+    /// pause apply.
     pub fn request(&mut self, now: Instant, length: Duration, pause: Duration) {
         let until = now + length;
         let pause = pause.clamp(PAUSE_MIN, PAUSE_MAX);
@@ -256,9 +258,9 @@ impl HolderSet {
 
     fn encode_request(&self, now: Instant) -> Wish {
         match self.request {
-            Some(wish) if wish.until > now => Wish {
-                left: Centiseconds::from_duration(wish.until.since(now).min(REQUEST_MAX)),
-                pause: Centiseconds::from_duration(wish.pause),
+            Some(request) if request.until > now => Wish {
+                left: Centiseconds::from_duration(request.until.since(now).min(REQUEST_MAX)),
+                pause: Centiseconds::from_duration(request.pause),
             },
             _ => Wish::NONE,
         }
@@ -267,8 +269,8 @@ impl HolderSet {
     /// The requested interval, while a request is active and the set is incomplete.
     #[must_use]
     pub fn wanted(&self, now: Instant) -> Option<Duration> {
-        let wish = self.request.filter(|wish| wish.until > now)?;
-        (!self.is_complete()).then_some(wish.pause)
+        let request = self.request.filter(|request| request.until > now)?;
+        (!self.is_complete()).then_some(request.pause)
     }
 }
 
@@ -277,6 +279,7 @@ fn indices_of(words: impl Iterator<Item = u64>) -> impl Iterator<Item = usize> {
     words.enumerate().flat_map(|(number, mut word)| {
         std::iter::from_fn(move || {
             let bit = word.trailing_zeros() as usize;
+            // This clears the lowest set bit. An empty word has 64 trailing zeros, which ends the iteration.
             word &= word.saturating_sub(1);
             (bit < 64).then_some(64 * number + bit)
         })

@@ -31,7 +31,8 @@ pub enum Comparison {
 /// Starts a sync at once if both tables are quiet, and otherwise after `mismatch_timeout`.
 #[derive(Clone, Debug)]
 pub struct SyncTrigger {
-    /// A large sync is followed by further ones. This holds the peer of the next, and the number that are left.
+    /// A sync that moved many records is repeated, because more may have arrived meanwhile. This holds the peer for
+    /// the next repetition, and the number that may follow it.
     pub follow_up: Option<(NameHash, u8)>,
     mismatch_timeout: Duration,
     differing_since: Option<Instant>,

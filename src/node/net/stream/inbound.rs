@@ -1,10 +1,13 @@
 //! Serves inbound TCP connections.
 //!
 //! A slow peer cannot delay others. Every frame has a deadline, and at the connection limit the
-//! oldest incomplete request is evicted. A normal request arrives within one round trip.
+//! oldest incomplete request is evicted, starting with those that have sent no frame. A normal request arrives within
+//! one round trip, so it is rarely the oldest.
 //!
 //! Most connections carry one request and its reply. A *watch* instead stays open and idle, so that the peer
-//! notices when this process exits.
+//! notices when this process exits. A *channel*, as the lock service uses, is handed over and leaves this module.
+//!
+//! The frames go to the *driver*, the task that runs the protocol core. Its `Reply` says which kind a connection is.
 
 use std::io;
 use std::net::SocketAddr;
@@ -101,7 +104,7 @@ async fn accept(
     let permits = Arc::new(Semaphore::new(STREAMS_MAX));
     let incomplete = Arc::new(IncompleteRequests::default());
     let mut refusals = Refusals::new("a gossip connection");
-    let mut next = 0;
+    let mut stream_number = 0;
 
     loop {
         match listener.accept().await {
@@ -113,13 +116,14 @@ async fn accept(
                 let Ok(permit) = Arc::clone(&permits).acquire_owned().await else {
                     return;
                 };
+                // Finished tasks stay in the set until they are joined.
                 while streams.try_join_next().is_some() {}
 
-                next += 1;
+                stream_number += 1;
                 let inputs = inputs.clone();
                 let incomplete = Arc::clone(&incomplete);
                 streams.spawn_boxed(async move {
-                    serve_stream(StreamId(next), stream, from, &inputs, &incomplete, permit).await;
+                    serve_stream(StreamId(stream_number), stream, from, &inputs, &incomplete, permit).await;
                 });
             }
             Err(error) => refusals.endure(&error).await,
@@ -140,7 +144,7 @@ async fn serve_stream(
     match timeout(TRANSFER_TIME_MAX, served).await {
         Ok(Ok(None)) => {}
         Ok(Ok(Some(watch))) => {
-            // The core limits watches, so they need no place among the requests.
+            // The core has its own limit for watches, so they do not count towards `STREAMS_MAX`.
             drop(permit);
             if let Err(error) = watch.hold(stream, from, inputs).await {
                 tracing::debug!(%from, %error, "inbound watch failed");
@@ -183,6 +187,7 @@ async fn transfer(
                 // An empty request is a health check or a port scan.
                 0 => return Ok(None),
                 _ => {
+                    // The request is complete, and must not be evicted while it awaits its reply.
                     incomplete.leave(stream);
                     timeout_at(deadline, answer).await?
                 }
@@ -202,6 +207,7 @@ async fn transfer(
         return Ok(None);
     };
 
+    // The connection becomes a channel, and `take` passes it to its new owner.
     if let Some(Handover(take)) = handover {
         if let Some(socket) = socket.into_tcp() {
             take(socket);
@@ -209,6 +215,7 @@ async fn transfer(
         return Ok(None);
     }
     match next {
+        // A further reply will follow, so the connection stays open as a watch until then.
         Some(last) => Ok(Some(watch::Incoming {
             socket,
             frames,

@@ -1,4 +1,7 @@
 //! Outbound TCP connections, each carrying one request and its reply.
+//!
+//! The protocol core calls such a connection an *exchange*. The reply goes to the *driver*, the task that runs
+//! the core.
 
 use std::io;
 use std::net::SocketAddr;
@@ -52,6 +55,7 @@ pub(in crate::node) async fn run(
             to,
             fault,
         },
+        // `Failed` only adds a known cause for the operator, and a timeout reveals none.
         Err(_) => {
             tracing::debug!(%to, ?limit, "outbound TCP connection timed out");
             StreamInput::Ended { exchange }
@@ -61,7 +65,8 @@ pub(in crate::node) async fn run(
     let _ = inputs.send(end).await;
 }
 
-/// Runs `work` within `limit`, which is renewed for as long as enough bytes are `received`.
+/// Runs `work` within `limit`, which is renewed for as long as enough bytes are `received`, but not after
+/// `TRANSFER_TIME_MAX`.
 async fn while_progressing<T>(
     limit: Duration,
     received: &AtomicUsize,

@@ -61,7 +61,7 @@ async fn transfer(
     };
 
     let receive = async {
-        // One more read than there are replies must find the end of the stream.
+        // The range allows one extra read, which must find the end of the stream. A further frame is invalid.
         for _ in 0..=REPLIES_MAX {
             let Some(frame) = read_frame(&mut reader).await? else {
                 return Ok(());
@@ -128,7 +128,7 @@ impl Incoming {
         };
 
         match last {
-            // A reset tells the watcher that this is not an exit.
+            // Without a last message, only a reset can tell the watcher that this is not an exit.
             Ok(Reply { frames, .. }) if frames.is_empty() => socket.reset(),
             Ok(Reply { frames, .. }) => write_frames(&mut socket, &frames).await,
             // The node has stopped without leaving, which counts as an exit.

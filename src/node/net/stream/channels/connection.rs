@@ -1,4 +1,5 @@
-//! The two ends of a channel, and its frames.
+//! The two ends of a *channel*, and its frames. A channel is a long-lived TCP connection on the gossip port that
+//! bypasses the protocol core. The lock service sends its requests and replies over channels.
 //!
 //! Frames are encrypted like gossip. Each carries a nonce from either side and its position in the
 //! conversation, so a recorded frame is valid nowhere else:
@@ -72,10 +73,12 @@ impl Listener {
 pub(crate) struct Channel {
     channels: Arc<Channels>,
     socket: BufReader<TcpStream>,
-    /// The start of every frame, including the nonces known so far.
+    /// The start of every frame: the header, the type, and the nonces known so far. The server's nonce is appended
+    /// during the handshake.
     prefix: Vec<u8>,
     /// The number of data frames in both directions.
     position: u64,
+    /// Supplies the cipher's nonce for each frame. These are separate from the two nonces in `prefix`.
     frame_nonces: Nonces,
 }
 
@@ -96,7 +99,7 @@ impl Channel {
         self.write(&[]).await
     }
 
-    /// Whether the peer has neither closed the connection nor sent anything.
+    /// Whether the peer has neither closed the connection nor sent anything, so that a pooled channel can be reused.
     pub(crate) fn is_idle(&self) -> bool {
         let read = self.socket.get_ref().try_read(&mut [0]);
         read.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
@@ -119,7 +122,8 @@ impl Channel {
         let mut message = Vec::new();
         while message.len() < MESSAGE_BYTES_MAX {
             let body = self.read().await?;
-            let Some([more, chunk @ ..]) = body.strip_prefix(&self.advance()) else {
+            let expected_position = self.advance();
+            let Some([more, chunk @ ..]) = body.strip_prefix(&expected_position) else {
                 break;
             };
             message.extend_from_slice(chunk);
@@ -130,11 +134,13 @@ impl Channel {
         Err(invalid())
     }
 
+    /// Counts a data frame, and returns its position as it appears on the wire.
     fn advance(&mut self) -> [u8; 8] {
         self.position += 1;
         self.position.to_be_bytes()
     }
 
+    /// Sends `prefix` and `body` as one frame. The `None` below asks for no particular key, so the primary one is used.
     async fn write(&mut self, body: &[u8]) -> io::Result<()> {
         let frame = [&self.prefix[..], body].concat();
         let nonce = self.frame_nonces.draw(Carrier::Stream, &frame);
@@ -146,6 +152,7 @@ impl Channel {
         write_frame(&mut self.socket, &frame).await
     }
 
+    /// Receives one frame, and returns what follows `prefix`. A frame of another channel has other nonces, and fails.
     async fn read(&mut self) -> io::Result<Vec<u8>> {
         let mut frame = read_frame(&mut self.socket)
             .await?
