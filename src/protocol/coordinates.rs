@@ -48,8 +48,10 @@ struct Peer {
 /// Maintains the local coordinate and caches those of other members.
 #[derive(Clone)]
 pub struct Locator {
+    /// The coordinates of this node and of its peers.
     known: Coordinates,
     peers: SortedMap<NameHash, Peer>,
+    /// The fetch of missing coordinates that is under way.
     refresh: Option<Refresh>,
 }
 
@@ -128,7 +130,7 @@ impl Locator {
         }
     }
 
-    /// Handles a request for the local coordinate, or the reply to such a request.
+    /// Answers an active member's request for the local coordinate, or stores a coordinate that a refresh awaits.
     pub fn on_exchange(
         &mut self,
         cx: &mut Context,

@@ -3,6 +3,9 @@
 //! A subsystem calls only those before it in the [module order](super). Where its result concerns a
 //! later one, it returns a value and the code here passes it on. The order of calls is part of the
 //! protocol: building a message uses up retransmissions and random numbers.
+//!
+//! Each *call* from the driver first moves the time (`advance`), then does its work (usually `execute`), and ends
+//! with `finish_call`. A *tombstone* is the record of a member that is gone, kept in order to reject older records.
 
 mod datagrams;
 mod joins;
@@ -113,10 +116,11 @@ impl Subsystems {
 
             Command::Publish { events } => {
                 for event in events {
-                    // A node that no probe reaches stops refuting its death. Peers ignore a dead member's retries,
-                    // so publishing makes it refute again.
+                    // A node that no probe reaches accepts being declared dead, and stops refuting it. But peers
+                    // ignore the events that a dead member resends, so a node with events to deliver refutes again.
                     if event.delivery == Delivery::AtLeastOnce {
-                        membership.note_event(cx, !fits_datagram(cx, event));
+                        let needs_fetch = !fits_datagram(cx, event);
+                        membership.note_event(cx, needs_fetch);
                     }
                 }
                 piggyback.events.on_publish(cx, events);
@@ -140,6 +144,7 @@ impl Subsystems {
 
     /// Does the work that any call can make due.
     pub fn finish_call(&mut self, cx: &mut Context) {
+        // A host that was reverted to a snapshot needs a new generation, once a peer has revealed that.
         self.lifecycle.generations.supersede_discarded_run(
             cx,
             &mut self.piggyback,
@@ -158,7 +163,8 @@ impl Subsystems {
         self.lifecycle.views.current() == ClusterView::Whole
     }
 
-    /// Updates the view of the cluster.
+    /// Updates this node's view of whether it is connected to its cluster. The watches contribute, because they show
+    /// whether silent peers have exited or are only out of reach.
     pub fn review(&mut self, cx: &mut Context) {
         self.membership
             .note_watches_closed(self.watches.outgoing.all_closed_at());
@@ -177,6 +183,7 @@ impl Subsystems {
         } = self;
 
         match input {
+            // Just after a long suspension, the sockets may still hold messages from before it.
             Input::Datagram { .. } | Input::Request { .. }
                 if lifecycle.rejoin.discards_input(cx) =>
             {
@@ -227,6 +234,7 @@ impl Subsystems {
     /// Starts a leave. The node first *hands over* its events, that is, waits until its peers have stored them. If
     /// that delays the announcement, the services are withdrawn at once, so that they get no traffic meanwhile.
     fn leave(&mut self, cx: &mut Context, timeout: Duration) {
+        // Changes of the local metadata may have been withheld for batching. They go out first.
         self.piggyback.gossip.flush_local(cx);
         self.lifecycle.handover.begin(cx, Departure::Leave, timeout);
 
@@ -263,6 +271,7 @@ impl Subsystems {
     pub fn advance(&mut self, cx: &mut Context, now: Instant) {
         let before = cx.now;
         assert!(now >= before, "time went back from {before:?} to {now:?}");
+        // `has_overslept` compares `now` with the time of the previous call, so it must precede the update.
         let overslept = cx.has_overslept(now).then(|| now.since(before));
 
         cx.now = now;

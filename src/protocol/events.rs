@@ -121,6 +121,7 @@ pub struct EventBacklog {
 /// The state of the event subsystem.
 #[derive(Clone, Debug)]
 pub struct UserEvents {
+    /// Keeps the head of each series, and puts at-least-once events in order.
     sequencer: Sequencer,
     at_most_once: AtMostOnce,
     gaps: Gaps,
@@ -129,6 +130,7 @@ pub struct UserEvents {
     /// Whether the node has found its cluster to be out of reach. It then stops holding its broadcasts back for a
     /// join.
     is_alone: bool,
+    /// When this node and its peers first started. A member skips the events from before its first start.
     first_starts: FirstStarts,
     reverts: Reverts,
     /// Local events that the caller's store has yet to publish.
@@ -150,6 +152,7 @@ pub struct UserEvents {
     /// Announced events being fetched, to be forwarded on arrival.
     announced: SortedMap<EventRef, Route>,
 
+    /// Which members have yet to acknowledge the local events.
     pending_acks: PendingAcks,
     /// Incremented whenever a member may have become due for a retry, so that
     /// [`Self::review_owed`] searches the table again.
@@ -295,6 +298,7 @@ impl UserEvents {
             .make_room(|origin| cx.table.get(origin).is_some());
         self.expire_origins(cx);
         self.report_stalls(cx);
+        // An announced event whose fetch was abandoned will not arrive, and so need not be forwarded.
         self.announced
             .retain(|event, _| self.fetches.wanted(&FetchKey::of(event)).is_some());
 
@@ -305,6 +309,7 @@ impl UserEvents {
         self.trim_cache(cx);
         self.stop_retrying_future_generation(cx);
 
+        // Missing events are fetched from their origin itself, unless a fetch is already queued.
         for origin in self.sequencer.incomplete_origins() {
             self.want_oldest(cx, origin, origin);
         }
@@ -372,7 +377,7 @@ impl UserEvents {
         self.pending_acks.retries()
     }
 
-    /// The number of ranges waiting to be fetched.
+    /// The number of ranges waiting to be fetched. These are not yet gaps in the sense of being lost.
     pub fn gap_count(&self) -> usize {
         self.fetches.len()
     }

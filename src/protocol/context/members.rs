@@ -2,7 +2,9 @@
 //!
 //! *Active* members are the alive and suspect ones other than this node. A *process* is one run of a member,
 //! identified by its generation and node id. A *claim* is the part of a record that states its process, status and
-//! incarnation.
+//! incarnation. Its *metadata* holds the address, tags and services. Large metadata is first only *announced*, and
+//! then fetched. A *tombstone* is the record of a member that is gone. *Readers* are the users of the member list,
+//! such as the API. The *ring* is the list of active members in the order of their name hashes.
 
 pub(super) mod announcements;
 pub(super) mod contacts;
@@ -25,7 +27,7 @@ use crate::member::{Generation, Metadata, NameHash, NodeName, Record, Site, Stat
 use crate::wire::{Sender, Target};
 
 impl Context {
-    /// The state in the local record.
+    /// The claim in this node's own record, or a first claim if the table has no such record.
     pub fn own_claim(&self) -> StatusClaim {
         match self.table.get(self.local.hash) {
             Some(entry) => entry.record.claim,
@@ -39,7 +41,7 @@ impl Context {
         own.record.current_metadata()
     }
 
-    /// The metadata of `member`, if the table holds that of `process`.
+    /// The metadata of `process`, if that is the process of `member` in the table.
     pub fn metadata_of(&self, member: NameHash, process: ProcessKey) -> Option<&Arc<Metadata>> {
         let record = &self.table.get(member)?.record;
         if record.claim.process() != process {
@@ -89,7 +91,8 @@ impl Context {
             .is_some_and(|entry| entry.record.claim.status == Status::Suspect)
     }
 
-    /// Whether only its maintenance window keeps `member` from being dead.
+    /// Whether `member` has been suspect for long enough to be declared dead, and only its announced maintenance
+    /// prevents that.
     pub fn is_off_for_maintenance(&self, member: NameHash) -> bool {
         self.in_maintenance(member)
             && self.table.get(member).is_some_and(|entry| {
@@ -127,6 +130,7 @@ impl Context {
     pub fn lacks_address(&self, incoming: &Record) -> bool {
         let member = incoming.name.hash();
         let process = incoming.claim.process();
+        // The last condition says that `incoming` would win the merge.
         incoming.claim.status.is_active()
             && incoming.current_metadata().is_none()
             && self.metadata_of(member, process).is_none()
@@ -146,13 +150,14 @@ impl Context {
                 .is_some_and(|entry| entry.shown_metadata().is_none())
     }
 
-    /// Whether an active member has `address`. The member `hint` is checked first.
+    /// Whether an active member has `address`. Checking `hint`, the likely member, first usually saves a scan.
     pub fn has_active_at(&self, address: SocketAddr, hint: NameHash) -> bool {
         (self.table.is_active(hint) && self.is_at(hint, address))
             || self.active_at(address).is_some()
     }
 
-    /// The active member at `address`, ignoring members declared dead during isolation.
+    /// The active member at `address`. This ignores a member that this node declared dead while it could reach
+    /// nobody. Such a verdict is only local, so the member's record is still active.
     pub fn active_at(&self, address: SocketAddr) -> Option<NameHash> {
         let mut active = self.table.active().iter().copied();
         active.find(|&member| self.is_at(member, address))
@@ -164,8 +169,9 @@ impl Context {
         self.address_of(member) == Some(address) && !given_up
     }
 
-    /// The index of `member` among the active members. The list includes this node unless it was
-    /// evicted, so that equal tables give equal indices.
+    /// The index of `member` among all alive and suspect members, in the order of their name hashes. Unlike the
+    /// ring, that list includes this node, so that nodes with equal tables agree on every index. This node is
+    /// omitted only if its own record says that it is dead or has left, as its peers then omit it too.
     pub fn index_of(&self, member: NameHash) -> Option<usize> {
         let next_position = self.table.ring_after(member);
         let includes_local = self.table.is_local_alive();
@@ -190,9 +196,11 @@ impl Context {
         Some((member, target.generation))
     }
 
-    /// Whether the table has been stable for the quiet period.
+    /// Whether the table has been stable for the quiet period. A peer whose *fingerprint*, the hash of its table,
+    /// still differs is then not merely waiting for gossip.
     pub fn is_quiet(&self) -> bool {
-        // A pending fetch or a withheld change already explains a fingerprint mismatch.
+        // A mismatch is also expected while this node is fetching announced metadata, or is withholding changes of
+        // its own. `released` is set during the latter.
         self.announced.is_idle()
             && self.released.is_none()
             && self.now.since(self.table.changed_at()) >= self.quiet_period()

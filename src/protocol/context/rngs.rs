@@ -10,7 +10,7 @@ pub struct Rngs {
     pub schedule: Xoshiro256PlusPlus,
     /// Relays for indirect probes.
     pub relays: Xoshiro256PlusPlus,
-    /// Watch nonces and the jitter of reconnects and takeovers.
+    /// Nonces and jitter for watches, the idle TCP connections that reveal a peer's exit.
     pub watches: Xoshiro256PlusPlus,
     /// Push targets.
     pub spread: Xoshiro256PlusPlus,
@@ -18,7 +18,7 @@ pub struct Rngs {
     pub contact: Xoshiro256PlusPlus,
     /// Directions in which equal coordinates separate.
     pub coordinates: Xoshiro256PlusPlus,
-    /// Cached peers to probe.
+    /// Former members to probe at their last known addresses.
     pub remembered: Xoshiro256PlusPlus,
     /// Join targets and retry jitter.
     pub join: Xoshiro256PlusPlus,
@@ -56,12 +56,12 @@ impl Rngs {
         }
     }
 
-    /// A number from 0 to 1 for the phase of the probe period.
+    /// A random share of a probe period, from 0 to 1, by which the first period is delayed.
     pub fn share(&mut self) -> f64 {
         f64::from(self.schedule.next_u32()) / f64::from(u32::MAX)
     }
 
-    /// A random initial probe sequence number.
+    /// The first probe sequence number. It is random, so that acks to an earlier process do not match.
     pub fn first_seq(&mut self) -> u32 {
         self.relays.next_u32()
     }

@@ -81,7 +81,7 @@ const SINGLES: usize = 13;
 pub struct Timers {
     /// The deadlines of the timers with a fixed slot, in variant order.
     singles: [Instant; SINGLES],
-    /// A bit for each armed timer in `singles`.
+    /// Bit `i` says whether `singles[i]` is armed.
     set: u16,
     /// The other timers, sorted. There are usually so few that a list is fastest.
     keyed: Vec<(Instant, Timer)>,
@@ -136,8 +136,8 @@ impl Timers {
         timers
     }
 
-    /// Arms `timer` to fire `length` after `now`. The minimum of one microsecond ensures that
-    /// firing due timers terminates.
+    /// Arms `timer` to fire `length` after `now`, but at least one microsecond later. A timer that sets itself again
+    /// could otherwise be due at once, and keep firing for ever.
     pub fn set(&mut self, timer: Timer, now: Instant, length: Duration) {
         let deadline = now + length.max(Duration::from_micros(1));
         if let Some(index) = timer.single() {
@@ -164,8 +164,9 @@ impl Timers {
         let Some(at) = deadline else {
             return self.cancel(timer);
         };
-        let is_armed = |armed: Instant| armed == at || armed.max(at) <= now;
-        if !self.deadline(timer).is_some_and(is_armed) {
+        // The timer stays if its deadline is unchanged, or if both the old and the new deadline are due.
+        let may_stay = |armed: Instant| armed == at || armed.max(at) <= now;
+        if !self.deadline(timer).is_some_and(may_stay) {
             self.set(timer, now, at.since(now));
         }
     }
@@ -223,6 +224,8 @@ impl Timers {
     fn earliest(&self) -> Option<(Instant, Timer)> {
         let mut earliest = self.keyed.first().copied();
         let mut set = self.set;
+        // Visit the armed slots, clearing the lowest bit each time. On a tie the timer found first stays, which is
+        // the variant order.
         while set != 0 {
             let index = set.trailing_zeros() as usize;
             let deadline = self.singles[index];

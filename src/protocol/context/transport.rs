@@ -1,6 +1,7 @@
 //! Sends datagrams, opens and answers streams, and limits the size of replies.
 //!
-//! An outgoing TCP stream, with one request and its reply, is called an *exchange*.
+//! An outgoing TCP stream, with one request and its reply, is called an *exchange*. A *seed* is an address
+//! through which this node tries to join. The *holder* of a name is the member that the table lists under it.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -36,7 +37,7 @@ pub enum Exchange {
         /// The destination: the seed itself or a member it redirected to.
         asked: SocketAddr,
     },
-    /// An anti-entropy request.
+    /// A comparison of the two member tables, which exchanges the records that differ.
     Tables,
     /// The local record, pushed after an address change.
     Announce,
@@ -59,7 +60,7 @@ pub enum Exchange {
     AskHolder {
         /// The joiner's stream.
         stream: StreamId,
-        /// If the stream ends unanswered before this time, the connection was refused.
+        /// The end of the timeout. A stream that ends unanswered before then was refused, and did not time out.
         until: Instant,
     },
 }
@@ -202,7 +203,7 @@ impl Context {
             .push(Transmit::Answer { stream, frames });
     }
 
-    /// Refuses a request and attaches the record of `holder`, if given.
+    /// Refuses a request. A joiner whose name is taken or forgotten also gets the record of the name's `holder`.
     pub fn refuse(&mut self, stream: StreamId, reason: RefusalCode, holder: Option<NameHash>) {
         let record = holder.and_then(|member| self.table.get(member));
         let record = record.map(|entry| self.record_update(entry));
@@ -220,6 +221,7 @@ impl Context {
         self.answer(stream, &[Message::Busy(busy)]);
     }
 
+    /// Encodes and counts `messages`. Their bytes are counted only when the frames are sent.
     pub fn encode_stream(&mut self, messages: &[Message]) -> Vec<Vec<u8>> {
         messages
             .iter()

@@ -1,7 +1,8 @@
 //! Fetches missing and outdated coordinates from their members.
 //!
-//! The agent fetches coordinates on demand, which takes about 0.6 s if a member is silent. It caches them for 0.1 s
-//! times the number of members, and for at least 5 s.
+//! A network *coordinate* predicts round-trip times to its member. A *refresh* runs on demand, and asks every member
+//! whose cached coordinate has expired. A silent member makes it last about 0.6 s: three attempts of 200 ms. A
+//! coordinate is cached for 0.1 s times the number of members, and for at least 5 s.
 
 use std::time::Duration;
 
@@ -60,6 +61,8 @@ impl Locator {
         let Some(refresh) = &mut self.refresh else {
             return;
         };
+        // Once an attempt has asked everybody, the next asks those that are still missing. If there is no such
+        // attempt or member, `unsent` stays empty and the refresh ends.
         if refresh.unsent.is_empty() && refresh.attempts < ATTEMPTS {
             refresh.attempts += 1;
             refresh.unsent.extend(refresh.missing.iter());

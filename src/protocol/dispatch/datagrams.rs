@@ -36,7 +36,7 @@ impl Subsystems {
                 self.prober.record_datagram(cx, message);
                 self.on_message(cx, from, payload.len(), message);
 
-                // The handler has named the sender, if it accepted the message.
+                // A handler that accepts a message sets `current_sender`.
                 if let Some(sender) = cx.current_sender {
                     self.membership.note_udp_from(cx, &self.prober, sender);
                 }
@@ -53,6 +53,7 @@ impl Subsystems {
                 let mut answer = self.answer_ping(cx, ping, budget);
                 self.locator.attach(cx, &mut answer, budget);
                 cx.send(from, &answer);
+                // A node that still needs a member table can ask the pinger for one.
                 self.lifecycle.join_through(cx, from, ping);
             }
             Message::Ack(ack) => self.on_ack(cx, ack),
@@ -61,8 +62,8 @@ impl Subsystems {
             Message::RelayedAck(ack) => self.on_relayed_ack(cx, ack),
             Message::WrongTarget(answer) => self.on_wrong_target(cx, answer),
             Message::News(news) => self.on_news(cx, news),
-            // A digest asks for a sync. While this node is downloading a large table from its seed, that would
-            // transfer the same records and slow the download.
+            // A digest asks to exchange the records in which two tables differ. While this node is joining and
+            // downloads a large table, that would transfer the same records and slow the download.
             Message::Digest(_) if cx.is_downloading() => {}
             Message::Digest(digest) => self.sync.on_digest(cx, source, digest),
             Message::Delta(delta) => self.on_delta(cx, source, delta),
@@ -107,13 +108,17 @@ impl Subsystems {
     fn on_news(&mut self, cx: &mut Context, news: &News) {
         cx.observe_sender(&news.sender);
         self.merge_gossip(cx, &news.gossip);
+        // A sender that suspects this node may be waiting for the refutation.
         membership::answer_accuser(cx, news);
 
+        // The fingerprint is the hash of the sender's table, and the holders are the members known to share it.
         self.piggyback
             .gossip
             .on_fingerprint(cx, &news.sender, &news.gossip);
         self.piggyback.gossip.answer_holders(cx, news);
 
+        // A peer may report events that it has lost, or that it knows a later state of this node than the node
+        // itself does, as after a revert to a snapshot.
         self.piggyback.events.on_gap_report(cx, news);
         self.piggyback.events.on_ahead(cx, news);
 
@@ -135,6 +140,7 @@ impl Subsystems {
             }
         }
 
+        // The message may also bring the last fragment of a record that this node has asked for.
         if let Some(record) = self.fragments.receive(cx, news) {
             self.merge_whole(cx, record, Source::Peer);
         }

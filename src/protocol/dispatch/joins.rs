@@ -1,7 +1,8 @@
 //! Routes both sides of a join: the requests of joiners, and the replies to this node's own requests.
 //!
 //! An admitted joiner receives the event *heads* (the last event that this node has of each sender), the keyring,
-//! some gossip and then the table, whose last frame completes the join.
+//! some gossip and then the table, whose last frame completes the join. A *seed* is an address through which a
+//! node tries to join. A *new* member has never joined before.
 
 use std::net::SocketAddr;
 
@@ -41,6 +42,7 @@ impl Subsystems {
             self.lifecycle.rejoin.search.expect_cluster(cx);
         }
 
+        // `None` means that the request is not admitted now. It may still be, through `admit_pending`.
         let admitted =
             self.lifecycle
                 .on_join_request(cx, &mut self.piggyback, &mut self.prober, stream, join);
@@ -49,7 +51,7 @@ impl Subsystems {
         }
     }
 
-    /// Admits a joiner whose name turned out to be free.
+    /// Admits a joiner that had to wait while this node checked whether its name is still in use.
     pub(super) fn admit_pending(&mut self, cx: &mut Context, stream: StreamId) {
         if let Some(request) = self.lifecycle.admissions.take(cx, stream) {
             self.admit(cx, stream, &request);
@@ -69,6 +71,7 @@ impl Subsystems {
         }
 
         self.merge_record(cx, joiner, Source::Peer);
+        // If an old record of the joiner's death has won the merge, the joiner is told, so that it can refute it.
         membership::invite_refutation(cx, &joiner.record);
         self.lifecycle.on_admitted(cx, &mut self.piggyback.events);
 
@@ -76,9 +79,9 @@ impl Subsystems {
         let is_new = request.extensions.has(Extension::NEW_MEMBER);
         self.answer_table(cx, stream, is_new);
 
-        // This node may need a table itself, and now has a member to ask. The exception is a node that still waits
-        // for most of its cluster and has just admitted a new member. Its request could overtake this answer, and
-        // the new member would then present its empty table as complete.
+        // This node may need a table itself, and now has a member to ask. It does not ask if it still waits for most
+        // of its cluster and the joiner is new. The request could reach the joiner before the answer above does. The
+        // joiner would then know nothing of that cluster, and would present its own empty table as complete.
         if !(is_new && self.lifecycle.rejoin.is_in_minority(cx)) {
             self.lifecycle.join_through_any(cx);
         }
@@ -102,6 +105,8 @@ impl Subsystems {
             answer.push(Message::News(News { sender, gossip }));
         }
 
+        // The table has no address for a member whose large metadata this node has yet to fetch. Its announcement
+        // does.
         answer.extend(metadata::announcements_for_joiner(cx).map(|update| {
             Message::News(News {
                 sender: cx.sender(),
@@ -178,6 +183,7 @@ impl Subsystems {
         table: &Table,
     ) {
         let sender = table.sender.member;
+        // The sender's own record says which protocol versions it speaks.
         let of_sender = table
             .records
             .iter()
@@ -188,13 +194,15 @@ impl Subsystems {
 
         cx.current_sender = Some(sender);
         self.merge_records(cx, &table.records, Source::JoinTable);
+        // A member that the table shows running, but that this node still holds dead, is told so that it can refute.
         for update in table.records.iter() {
             membership::invite_refutation(cx, &update.record);
         }
 
         cx.observe_sender(&table.sender);
-        // A reply normally counts as contact with its sender. It ends this node's isolation only if it came from
-        // the sender's own address: one through a balancer or a NAT gateway does not show that probes arrive again.
+        // A reply normally counts as contact with its sender. For an *isolated* node, whose probes reach nobody, it
+        // counts only if the request went to the sender's own address. A reply through a balancer or a NAT gateway
+        // does not show that probes arrive again.
         if !self.membership.is_isolated() || cx.address_of(sender) == Some(route.asked) {
             self.note_reply_from(cx, sender);
         }

@@ -1,6 +1,9 @@
 //! Routes pings and their replies, over either transport.
 //!
-//! `probe/ping.rs` builds and sends the direct pings, and `probe/indirect.rs` the indirect ones.
+//! `probe/ping.rs` builds and sends the direct pings, and `probe/indirect.rs` the indirect ones. In an
+//! indirect probe, a *relay* pings the target for the requester, and reports a relayed ack or a *nack*. Pings and acks
+//! carry gossip, and a *fingerprint*, the hash of the sender's member table. A *rival* is another process that claims
+//! this node's name.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -20,8 +23,9 @@ use crate::util::situation;
 use crate::wire::{Ack, Message, Nack, Ping, PingReq, RelayedAck, Sender, WrongTarget};
 
 impl Subsystems {
-    /// Merges the gossip on a ping and returns the reply.
+    /// Merges the gossip on a ping and returns the reply, which has at most `budget` bytes.
     pub(super) fn answer_ping(&mut self, cx: &mut Context, ping: &Ping, budget: usize) -> Message {
+        // Even a ping for an earlier run of this node shows that a cluster exists, so this precedes the check below.
         self.lifecycle.rejoin.search.expect_sender(cx, ping);
 
         let own = (cx.local.hash, cx.local.generation);
@@ -44,6 +48,7 @@ impl Subsystems {
             return probe::build_ack(cx, &mut self.piggyback, ping, budget, quiet, Fill::Updates);
         }
 
+        // A sender whose heartbeat has gone backwards is told so, since its host may have been reverted to a snapshot.
         self.piggyback.events.check_heartbeat(cx, &ping.sender);
         cx.observe_sender(&ping.sender);
         self.prober
@@ -58,8 +63,8 @@ impl Subsystems {
         self.piggyback.events.note_event_sum(&ping.gossip);
         self.piggyback.keys.on_ping(&ping.gossip);
 
-        // A peer whose table differs probably lacks a recent change, so the ack repeats those. The infection mode
-        // models plain SWIM, which does not.
+        // A peer whose table differs probably lacks a recent change, so the ack repeats those. Only the default,
+        // `Prompt`, does that. The other mode models plain SWIM.
         let tables_differ = ping.gossip.fingerprint.0 != cx.table.fingerprint();
         let fill = if tables_differ && cx.config.spreading == Spreading::Prompt {
             Fill::Recent
@@ -99,6 +104,7 @@ impl Subsystems {
         stream: StreamId,
         request: &PingReq,
     ) {
+        // `serve_tcp_ping_req` repeats this check, and closes the stream if it fails.
         if probe::may_relay(cx, request) {
             cx.observe_sender(&request.sender);
             self.merge_gossip(cx, &request.gossip);
@@ -111,6 +117,7 @@ impl Subsystems {
     /// Handles an ack received over UDP.
     pub(super) fn on_ack(&mut self, cx: &mut Context, ack: &Ack) {
         let Some(probe) = self.prober.pending_probe(ack.seq) else {
+            // Pings to a rival are not among the pending probes.
             if !self.lifecycle.on_rival_reply(cx, ack.seq, &ack.sender) {
                 cx.reject(Rejection::Unsolicited);
             }
@@ -132,15 +139,15 @@ impl Subsystems {
         }
 
         // The ack states the member's position in its probe period, which is out of date by the ack's transit time.
-        // That is normally half the round trip. After a pause of the member, the ping has waited but the ack is
-        // fresh.
+        // That is normally half the round trip. If the member was paused, though, the ping spent nearly all of that
+        // time in its queue, and the ack is fresh.
         let was_paused = probe.timed_out && round_trip > cx.config.probe_period;
-        let under_way = if was_paused {
+        let transit_time = if was_paused {
             Duration::ZERO
         } else {
             round_trip / 2
         };
-        self.prober.record_phase(cx, member, ack.period, under_way);
+        self.prober.record_phase(cx, member, ack.period, transit_time);
 
         self.on_probe_acked(cx, ack, &probe, Transport::Datagram);
     }
@@ -160,6 +167,7 @@ impl Subsystems {
 
     fn on_probe_acked(&mut self, cx: &mut Context, ack: &Ack, probe: &Probe, transport: Transport) {
         let member = probe.target.member;
+        // Whether the table has been stable is noted before the ack can change it.
         let quiet = cx.is_quiet();
 
         cx.record_stall(ack);
@@ -182,7 +190,8 @@ impl Subsystems {
             .on_fingerprint(cx, &ack.sender, &ack.gossip);
         self.route_ack(cx, probe);
 
-        // Where UDP works, most TCP pings are caused by overload, which syncs would make worse.
+        // An ack over TCP starts no sync, unless only TCP reaches the member. Where UDP works, most TCP pings are
+        // caused by overload, which syncs would make worse.
         if transport == Transport::Datagram || cx.needs_tcp(member) {
             self.compare_state(cx, ack, quiet, learnt);
         }
@@ -350,10 +359,11 @@ impl Subsystems {
         self.membership
             .count_probe(cx, &probe, ProbeOutcome::WrongTarget);
 
-        // The responder has not been admitted at this address, so its updates are merged only under three
-        // conditions. It must be a present or former member, or it could bring in a foreign cluster. The probe must
-        // not be one of a cached address, which leads to a join instead. And it must not displace an active member
-        // that is listed elsewhere.
+        // The responder has not been admitted at this address, so its updates are merged only if all of these hold:
+        // - It is a present or former member. Any other could bring in a foreign cluster.
+        // - The probe did not go to a former member's cached address. A reply from there leads to a join instead.
+        // - It is another generation of the target, or is not active. It could otherwise displace an active member
+        //   that is listed at another address.
         let responder = answer.sender.member;
         let is_acquainted = self.lifecycle.rejoin.cache.is_acquainted(cx, responder);
         let is_cached = matches!(probe.purpose, Purpose::Remembered { .. });
@@ -376,6 +386,7 @@ impl Subsystems {
                 admissions.refuse(cx, stream, responder);
             }
             Purpose::Admission(stream) => self.admit_pending(cx, stream),
+            // The probe announced this node's departure. If the target has restarted, its new run must hear of it.
             Purpose::Leave | Purpose::Restart => {
                 lifecycle::notify_successor(cx, &mut self.prober, &probe, &answer.sender);
             }

@@ -4,6 +4,9 @@
 //! *excerpt* stands in for metadata that is too large for one record, and is treated as an announcement. Every form
 //! ends in `merge_validated`, which passes a record under this node's name to the lifecycle, and any other to the
 //! membership.
+//!
+//! A *holder* is a member from which announced metadata can be fetched. An *attachment* is data that travels with an
+//! announcement, such as a patch from an earlier version of the metadata.
 
 use super::Subsystems;
 use crate::member::{NameHash, Version};
@@ -24,16 +27,19 @@ impl Subsystems {
         self.piggyback.gossip.on_reports(cx, &gossip.extensions);
         self.membership.begin_message();
 
+        // The origin of a suspicion or death must be known before the merge, whose event reports it.
         membership::receive_origins(cx, &mut self.piggyback.gossip, gossip);
         let attachments = metadata::attachments(cx, gossip);
         let changed = self.merge_updates(cx, &gossip.updates, &attachments);
 
+        // Since `begin_message`, the merges have collected the deaths that the sender dates too late. It is told now.
         self.membership.correct_ages(cx);
         cx.record_forwarded_heartbeats(&gossip.heartbeats);
         changed
     }
 
-    /// Merges updates in order. Returns the number that changed the table.
+    /// Merges updates in order. Each attachment comes with the index of its update. Returns the number of updates
+    /// that changed the table.
     pub(super) fn merge_updates(
         &mut self,
         cx: &mut Context,
@@ -82,7 +88,8 @@ impl Subsystems {
     }
 
     /// Merges an announcement. If it comes with a patch for the version in the table, that yields the whole record
-    /// at once. Otherwise its status is merged now, and the metadata is fetched.
+    /// at once. Otherwise its status is merged now, and the metadata is fetched. Returns whether it changed the
+    /// table or made this node await new metadata.
     fn merge_announcement(
         &mut self,
         cx: &mut Context,
@@ -102,13 +109,19 @@ impl Subsystems {
             return self.merge_received(cx, &record, Source::Peer);
         }
 
+        // If this announces a wrong copy of this node's own metadata, the node republishes the right one.
         metadata::correct_announcement(cx, &mut self.piggyback.gossip, incoming);
-        let Some((update, wanted)) = metadata::accept_announcement(cx, incoming) else {
+        let Some((update, awaits_metadata)) = metadata::accept_announcement(cx, incoming) else {
             return false;
         };
         let changed = self.merge_received(cx, &update, Source::Peer);
-        metadata::finish_announcement(cx, &mut self.piggyback.gossip, incoming.name.hash(), wanted);
-        changed || wanted
+        metadata::finish_announcement(
+            cx,
+            &mut self.piggyback.gossip,
+            incoming.name.hash(),
+            awaits_metadata,
+        );
+        changed || awaits_metadata
     }
 
     /// Merges a complete record. Returns whether it changed the table.
@@ -120,7 +133,8 @@ impl Subsystems {
     ) -> bool {
         let generation = incoming.record.claim.generation;
         // Generations are Unix times, and those far ahead of the clock are rejected. The local clock may be behind,
-        // though, so a joiner trusts its seed's generations. Any other sender only casts a vote.
+        // though, so a joiner trusts the generations in the table that admits it. Any other sender only casts a
+        // vote, and it takes several votes to overrule the clock.
         if source == Source::JoinTable && cx.run_state == RunState::Joining {
             cx.wall.trust(cx.now, generation);
         } else {
@@ -152,6 +166,7 @@ impl Subsystems {
         source: Source,
     ) -> bool {
         let incoming = cx.unpack(incoming);
+        // If this is a wrong copy of this node's own metadata, the node republishes the right one.
         metadata::correct_record(cx, &mut self.piggyback.gossip, &incoming.record);
 
         let changed = match cx.check_record(&incoming.record) {
@@ -161,11 +176,13 @@ impl Subsystems {
                 false
             }
         };
+        // `unpack` may have cached data for a member that the table then did not take.
         cx.discard_unlisted(incoming.record.name.hash());
         changed
     }
 
-    /// Merges a valid record, without its heartbeat if that is implausible.
+    /// Merges a valid record. Its heartbeat `version` is zeroed unless it is plausible, because one that is far ahead
+    /// would make all real heartbeats look old.
     fn merge_received(
         &mut self,
         cx: &mut Context,
@@ -235,6 +252,7 @@ impl Subsystems {
                 cx.observe_generation(whole.record.claim.generation);
                 self.merge_whole(cx, whole, Source::Peer);
             } else if let Some(announcement) = metadata::announce_excerpt(record) {
+                // The holder did not supply the whole metadata, so another must be asked.
                 self.merge_excerpt(cx, announcement);
             }
         }
@@ -242,7 +260,7 @@ impl Subsystems {
         metadata::on_fetch_ended(cx, exchange, member);
     }
 
-    /// Merges and answers an anti-entropy delta.
+    /// Merges and answers a *delta*: the records that a peer sends during a comparison of the two tables.
     pub(super) fn on_delta(&mut self, cx: &mut Context, source: RequestSource, delta: &Delta) {
         if !self.sync.accept_delta(cx, source, delta) {
             return;

@@ -42,6 +42,7 @@ impl Subsystems {
             self.membership.enable_link_marks(effect);
         }
 
+        // The join list holds the addresses to join. Host names among them must first be looked up.
         let Lifecycle { rejoin, joins, .. } = &mut self.lifecycle;
         rejoin.join_list.set(cx, startup.join);
         joins
@@ -59,7 +60,7 @@ impl Subsystems {
         Ok(())
     }
 
-    /// Restores the members and the last view, unless the node has moved to another cluster.
+    /// Restores what the last run knew of its cluster, unless the node has moved to another one.
     fn restore_cluster(&mut self, cx: &mut Context, saved: &SavedState) {
         let rejoin = &mut self.lifecycle.rejoin;
         rejoin.history.note_others(saved.has_known_others);
@@ -76,13 +77,14 @@ impl Subsystems {
         rejoin.restore(cx, saved);
     }
 
-    /// Restores the events and their ages, by which a member tells the events from before its first start, and
-    /// skips them. Call this after `restore_cluster`, because it also adds for how long each restored member has
-    /// been known.
+    /// Restores the user events and their ages. A member skips the events that were sent before its first start,
+    /// and recognises them by their age. Call this after `restore_cluster`, because it also records for how long each
+    /// restored member has been known.
     fn restore_events(&mut self, cx: &mut Context, saved: &SavedState) {
         let events = &mut self.piggyback.events;
-        // Restoring marks the node as having joined before, so that it fetches all events that it lacks. A new node
-        // must not do that: it starts after the events that its seed has.
+        // Restoring makes the node count as having joined before, so that it fetches all events that it lacks. A new
+        // node must not do that: it skips the events that precede its join. `saved.marks` says how far the node had
+        // received the events of each sender.
         let is_new = !saved.has_known_others && saved.marks.is_empty() && saved.events.is_empty();
         if !is_new {
             events.on_restore_events(cx, &saved.events, &saved.marks);
@@ -92,7 +94,7 @@ impl Subsystems {
         events.restore_wall_clock_ages(cx, &saved.ages);
         events.restore_peer_ages(cx, &saved.ages.peers);
 
-        // Until a node has known another member, every start counts as its first.
+        // This is the time since the node's first start. Until it has known another member, every start is its first.
         let age = if saved.has_known_others {
             saved.ages.member
         } else {
@@ -102,9 +104,11 @@ impl Subsystems {
             events.set_first_start(cx, age);
         }
 
+        // The senders of the stored events must stay known by name, even if they are no longer members.
         for origin in &saved.origins {
             events.retain_origin(cx, origin);
         }
+        // Peers have stored this node's events up to this one, so a leave need not wait for those again.
         if let Some(upto) = saved.handed_over {
             events.restore_handover(cx, upto);
         }

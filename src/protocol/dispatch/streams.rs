@@ -61,8 +61,8 @@ impl Subsystems {
             }
             Message::PingReq(request) => self.on_tcp_ping_req(cx, stream, &request),
             Message::Join(join) => self.on_join(cx, stream, join),
-            // A digest asks for a sync. While this node is downloading a large table from its seed, that would
-            // transfer the same records and slow the download.
+            // A digest asks to exchange the records in which two tables differ. While this node is joining and
+            // downloads a large table, that would transfer the same records and slow the download.
             Message::Digest(_) if cx.is_downloading() => cx.answer_busy(stream, Vec::new()),
             Message::Digest(digest) => self.sync.on_digest(cx, source, &digest),
             Message::Delta(delta) => self.on_delta(cx, source, &delta),
@@ -170,7 +170,8 @@ impl Subsystems {
                 .piggyback
                 .events
                 .on_event_pull_failed(cx, exchange, member),
-            // An end before the timeout means that nothing listens at the holder's address.
+            // This stream asked whether the holder of a joiner's name is still running. An end before the timeout
+            // means that nothing listens at the holder's address.
             Some(Exchange::AskHolder { stream, until }) if cx.now < until => {
                 self.lifecycle.admissions.on_holder_refused(cx, stream);
             }
@@ -187,6 +188,7 @@ impl Subsystems {
 
     /// Handles an outgoing stream that the peer's host refused.
     pub(super) fn on_exchange_refused(&mut self, cx: &mut Context, exchange: ExchangeId) {
+        // Only a refused ping is evidence, and only about the generation that it was meant for.
         if let Some(target) = self.prober.tcp_ping_target(exchange)
             && cx.target(target.member) == Some(target)
         {

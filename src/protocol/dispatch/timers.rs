@@ -6,7 +6,8 @@ use crate::protocol::interface::effects::Event;
 use crate::protocol::metadata;
 use crate::time::Instant;
 
-/// A generous bound on the timers fired per deadline. The rest fire at the next deadline, which is due at once.
+/// A generous bound on the timers fired per deadline, which limits the work of one call. The rest fire at the next
+/// deadline, which is due at once.
 const TIMERS_PER_DEADLINE_MAX: usize = 10_000;
 
 impl Subsystems {
@@ -93,6 +94,7 @@ impl Subsystems {
                     .on_timer(cx, member, punctuality)
             }
             Timer::Tombstones => lifecycle.removals.on_tombstones_timer(cx, prober),
+            // The address is saved first, in case the member is only cut off by a partition.
             Timer::Retention(member) => {
                 lifecycle.rejoin.cache.before_forgetting(cx, member);
                 membership.on_retention_timer(cx, &mut piggyback.gossip, prober, member)
@@ -136,6 +138,7 @@ impl Subsystems {
         } = self;
 
         cx.arm_next_period(deadline);
+        // This is the node's heartbeat.
         cx.bump_version();
         cx.health.recover(cx.now);
 
@@ -143,14 +146,14 @@ impl Subsystems {
         prober.report_load(cx);
         cx.report_zone_traffic();
 
-        // This must precede `sweep_table`, because it also caches the addresses of the dead members that the sweep
-        // drops.
+        // Former members are probed at their cached addresses. This must precede `sweep_table`, because it also
+        // caches the addresses of the dead members that the sweep drops.
         let seeds = lifecycle.joins.seeds();
         lifecycle.rejoin.probe_cached_peers(cx, prober, seeds);
         lifecycle.rejoin.announce_return(cx, seeds);
 
-        for forgotten in cx.sweep_table() {
-            piggyback.events.forget_events_of(forgotten);
+        for purged in cx.sweep_table() {
+            piggyback.events.forget_events_of(purged);
         }
         cx.end_windows();
         self.locator.on_period(cx);
@@ -170,9 +173,13 @@ impl Subsystems {
         // A node probes only once it is admitted. Its pings would otherwise spread its record before a seed has
         // checked that its name is free.
         if cx.run_state == RunState::Ready {
+            // Members that stay silent for very long are declared dead even if this node reaches nobody. Those are
+            // `lost`: they may well be running, so the node keeps searching for them.
             let lost = membership.force_overdue_verdicts(cx, &mut piggyback.gossip, prober);
             let rejoin = &mut lifecycle.rejoin;
             rejoin.expect_lost(cx, &lost);
+            // Where members also announce a restart when they are removed for good, as pods do, one that does not
+            // return counts as having left.
             for member in rejoin.scaled_down(cx) {
                 membership.declare_left(cx, &mut piggyback.gossip, prober, member);
             }

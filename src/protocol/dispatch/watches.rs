@@ -22,6 +22,7 @@ impl Subsystems {
 
         let (sender, gossip) = match &message {
             Message::Ack(ack) => {
+                // An ack that completes the handshake shows that the member was alive after `asked_at`.
                 if let Some(asked_at) = self.watches.outgoing.on_ack(cx, exchange, ack) {
                     self.membership
                         .on_alive(cx, &self.prober, ack.sender.member, asked_at);
@@ -50,10 +51,13 @@ impl Subsystems {
             ..
         } = self;
         match signal {
+            // An established watch was closed, as by an exit. A new connection is being tried.
             WatchSignal::Closed => membership.verify_exit(cx, piggyback, prober, member),
+            // That new connection was refused.
             WatchSignal::Refused => {
                 membership.on_connection_refused(cx, piggyback, prober, member);
             }
+            // The watch ended in a way that does not suggest an exit, so a probe decides.
             WatchSignal::Lost => membership.probe_early(cx, piggyback, prober, member),
         }
     }

@@ -6,6 +6,9 @@
 //!
 //! A *series* is the events that one member, their *origin*, sent in one generation. Its first event
 //! travels with its *link*, the last event of the previous series, so that receivers keep the two in order.
+//!
+//! An *announcement* names an event without its payload. A *push* sends the queued events to a few peers, and may be
+//! repeated in later *rounds*. A *retry* goes from the origin directly to a member that has not acknowledged.
 
 pub(super) mod queue;
 
@@ -34,7 +37,8 @@ const EVENTS_PER_DATAGRAM: usize = 64;
 const ENVELOPE_BYTES: usize = 3;
 /// Upper bound of an encoded link.
 const LINK_BYTES: usize = 32;
-/// Upper bound of `EventAges` with three samples and no series.
+/// The bytes that a batch leaves free for the samples that `send_own_events` adds: an upper bound of `EventAges` with
+/// three samples and no series.
 pub const AGES_FIXED_BYTES: usize = 128;
 
 /// Whether `event` fits into a datagram, together with its link if it may have one.
@@ -48,7 +52,8 @@ fn starts_series(event: &UserEvent) -> bool {
 }
 
 impl UserEvents {
-    /// Publishes durable local events.
+    /// Publishes local events that the caller has stored. After a revert of the host to a snapshot, they may need
+    /// new numbers.
     pub fn on_publish(&mut self, cx: &mut Context, events: &[Arc<UserEvent>]) {
         for event in events {
             if event.origin.hash() == cx.local.hash {
@@ -63,6 +68,7 @@ impl UserEvents {
             self.is_alone && cx.run_state == RunState::Joining
         });
         self.has_joined = true;
+        // The node has this event already, so it must neither wait for it nor deliver a copy.
         self.start_after(cx, &event.event_ref());
 
         let needs_acks = event.delivery == Delivery::AtLeastOnce;
@@ -70,7 +76,8 @@ impl UserEvents {
             self.pending_acks.sent(event.generation, event.sequence);
             self.acks_revision += 1;
         }
-        // Peers fetch an event that they have missed, or that is too large to be more than announced.
+        // The cache serves fetches. Peers fetch an at-least-once event that they have missed, and any event that was
+        // only announced.
         if needs_acks || !fits_datagram(cx, event) {
             self.cache.insert_local(event, cx.now);
             self.trim_cache(cx);
@@ -84,7 +91,7 @@ impl UserEvents {
         }
     }
 
-    /// Prepares `event` for the broadcast queue.
+    /// Prepares `event` for the broadcast queue. `source` is the peer that it came from, or `None` for a local event.
     pub(super) fn broadcast_of(
         &self,
         cx: &Context,
@@ -127,9 +134,11 @@ impl UserEvents {
         })
     }
 
-    /// Whether broadcasts must wait because this node is still joining. Once it has found itself alone, it stops
-    /// waiting, and retries deliver its events later. Those state an event's age, whereas a broadcast does not, so
-    /// a late broadcast would also be delivered by members that started after the event.
+    /// Whether broadcasts must wait because this node is still joining.
+    ///
+    /// A node that has found its cluster out of reach stops waiting. Its broadcasts then go to nobody, and retries
+    /// deliver the events later. That is deliberate: a member should skip events from before its first start, and
+    /// a retry states an event's age. A broadcast does not, so one that had waited for long would look new.
     pub(super) fn defers_broadcasts(&self, cx: &Context) -> bool {
         cx.run_state == RunState::Joining && !self.is_alone
     }
@@ -170,6 +179,7 @@ impl UserEvents {
 
     fn send_batch(&mut self, cx: &mut Context, mut batch: Vec<Broadcast>) {
         let has_no_peers = cx.run_state != RunState::Ready || cx.table.active().is_empty();
+        // The acks of a local event are *collected*: members merge them on the way back to the origin.
         let is_collecting = self.start_collection(cx, &mut batch);
         if has_no_peers {
             // Nothing is sent, so no acks will come. Ending the collection of acks at once leaves the events to
@@ -180,6 +190,8 @@ impl UserEvents {
             return;
         }
 
+        // All broadcasts of a batch are in the same round. The schedule may have become shorter since they were
+        // queued, in which case its last round serves.
         let round_index = batch.first().map_or(0, |broadcast| broadcast.round);
         let rounds = cx.push_rounds();
         let Some(&round) = rounds.get(round_index).or(rounds.last()) else {
@@ -222,8 +234,9 @@ impl UserEvents {
         self.broadcasts.requeue(batch, cx.now, pause);
     }
 
-    /// Sends this origin's `events` with the ages of `spans` and with [samples](super::revert::Sample).
-    /// An event that leaves no room for the samples is only announced.
+    /// Sends this origin's `events` to `member`, with the ages of the events in `spans` and with
+    /// [samples](super::revert::Sample), the hashes by which a receiver notices reused sequence numbers. If the
+    /// samples do not fit, either the only one is left out, or the events are reduced to announcements.
     pub(super) fn send_own_events(
         &mut self,
         cx: &mut Context,
@@ -232,6 +245,8 @@ impl UserEvents {
         mut events: Events,
         spans: &[EventSpan],
     ) {
+        // The choice of samples depends on the events that the message names, as items or as requests for an ack, and
+        // on which of them it carries whole.
         let items = events.items.iter().map(|item| item.what.event_ref());
         let asked = events
             .asked

@@ -1,10 +1,11 @@
 //! Congestion control: detects from late acks that hosts or links are overloaded.
 //!
 //! A lost ack calls for another probe, but a late one calls for fewer. Each back-off level doubles
-//! the probe timeouts, the cost of probes in the budget and the time over which updates are
+//! the probe timeouts, what a probe costs against the limit on probe traffic, and the time over which updates are
 //! batched. Packet loss, dead members, paused members and a few slow ones do not raise the level.
 //!
-//! A node that backs off forwards suspicions only on its probes, except for process exits.
+//! Under congestion most suspicions are false, and pushing them would add to it. A node that backs off therefore
+//! only piggybacks them on its probes, except for those that report the exit of a process.
 
 use std::time::Duration;
 
@@ -25,10 +26,12 @@ const LEVEL_MAX: u32 = 6;
 #[derive(Clone, Debug)]
 pub struct Backoff {
     ack_timeout: Duration,
-    /// The limit of the scaled timeout, so that the pause tolerance spans several probes.
+    /// The limit of the scaled timeout. It leaves room for several probes within the *pause tolerance*, the time for
+    /// which a member may be silent without being declared dead.
     timeout_max: Duration,
     level: u32,
     raised_at: Instant,
+    /// The members whose acks were late since the samples were last cleared.
     late_members: Vec<NameHash>,
     /// The send time of the latest probe that was answered in time.
     timely_sent_at: Instant,

@@ -28,15 +28,17 @@ pub enum Punctuality {
 /// because received messages are handled before a late timer fires.
 #[derive(Clone, Debug)]
 pub struct LocalHealth {
-    /// The lower bound of the threshold. This and the next two are in nanoseconds, for speed.
+    /// The bounds of the *threshold*, the delay above which a timer is late. These two and `usual` are in
+    /// nanoseconds, for speed.
     late_threshold: u64,
     threshold_max: u64,
     /// The moving average of the timers' delays.
     usual: u64,
     /// For how long after a late timer the node distrusts its own missed probes.
     discount: Duration,
+    /// Rises by one with each late timer, and falls by one with each call of `recover` from `late_until` on.
     score: u32,
-    /// The end of that time.
+    /// The end of the `discount` that followed the latest late timer.
     late_until: Instant,
     /// The total delay of all late timers.
     asleep: Duration,
@@ -89,7 +91,7 @@ impl LocalHealth {
         (self.usual * USUAL_TIMES).clamp(self.late_threshold, self.threshold_max)
     }
 
-    /// Improves the score after a period without late timers.
+    /// Improves the score, unless a timer was late recently. Runs once per probe period.
     pub fn recover(&mut self, now: Instant) {
         if now >= self.late_until {
             self.score = self.score.saturating_sub(1);
@@ -109,13 +111,13 @@ impl LocalHealth {
         if now < self.late_until { 0.5 } else { 0.0 }
     }
 
-    /// Whether a timer was late a moment ago, or the usual delay has raised the threshold far.
+    /// Whether a timer was late recently, or the average delay is so long that a calm host would count it as late.
     #[must_use]
     pub fn is_overloaded(&self) -> bool {
         self.score > 0 || self.usual > self.late_threshold
     }
 
-    /// The local health score, from 0 (healthy) to 8 (timers are always late).
+    /// The local health score, from 0 (healthy) to 8 (timers are always late). It lengthens probe timeouts.
     #[must_use]
     pub fn score(&self) -> u32 {
         self.score

@@ -8,11 +8,15 @@ use crate::time::Instant;
 const MEAN_SHIFT: u32 = 3;
 const DEVIATION_SHIFT: u32 = 2;
 
-/// A sample below the mean by this factor shows that earlier samples came from slow hosts, as in a
-/// cold start. With one sample per eight periods, smoothing alone would take minutes to recover.
+/// A sample below the mean by this factor shows that the hosts were slow during earlier samples, as in a cold
+/// start. The estimate then shrinks by this factor at once. A member may be probed only once in eight probe periods,
+/// so smoothing alone would take minutes to recover.
 const RECOVERY: u32 = 8;
 
-/// Smoothed round trip in microseconds: eight bytes a member.
+/// The longest sample, in microseconds. Longer ones count as this long.
+const SAMPLE_MAX: u32 = 60_000_000;
+
+/// The smoothed round trip to one member. It is kept in microseconds, so that it takes only eight bytes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RoundTrip {
     mean: u32,
@@ -24,7 +28,7 @@ impl RoundTrip {
     pub fn record(&mut self, sample: Duration) {
         let sample = u32::try_from(sample.as_micros())
             .unwrap_or(u32::MAX)
-            .clamp(1, 60_000_000);
+            .clamp(1, SAMPLE_MAX);
         if self.mean == 0 {
             *self = RoundTrip {
                 mean: sample,
@@ -52,7 +56,7 @@ impl RoundTrip {
     }
 
     /// The ack timeout: 1.5 times the 99.9th percentile, estimated as the mean plus four
-    /// deviations, and at least `floor`.
+    /// deviations. It lies between `floor` and `ceiling`, and `floor` wins if they conflict.
     #[must_use]
     pub fn timeout(&self, floor: Duration, ceiling: Duration) -> Duration {
         let tail = u64::from(self.mean) + 4 * u64::from(self.deviation);
@@ -76,6 +80,7 @@ impl PathDelay {
     /// Records the ack of a probe sent at `sent_at`.
     pub fn record(&mut self, sent_at: Instant, now: Instant) {
         let sample = now.since(sent_at);
+        // A probe that was sent before the group's first ack arrived overlaps with it. Any other starts a new group.
         if sent_at < self.acked_at {
             self.latest = self.latest.min(sample);
         } else {

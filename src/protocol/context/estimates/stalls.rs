@@ -6,12 +6,13 @@
 //! Each member measures its own stalls from the lateness of its timers, because a peer could not tell a stall from
 //! a network outage. Outages earn no allowance, since they also interrupt the member's services.
 //!
-//! A member ignores delays during its start, and those over half the pause tolerance, which is the longest
-//! allowance. A timer sees only the part of a pause after its deadline, so a pause that is up to a probe period
-//! longer can still count.
+//! Two limits apply:
 //!
-//! With the default `phi_suspect`, an allowance is at most five probe periods, unless the member has stalled for
-//! longer than that twice within 30 minutes. This matters only with a longer tolerance or a shorter period.
+//! - No allowance exceeds half the *pause tolerance*, the time for which a member may be silent without being
+//!   declared dead. A member ignores longer delays, and all delays during its start. It measures only the part of a
+//!   pause that follows a timer's deadline, so the whole pause may have been up to a probe period longer.
+//! - A single stall earns at most five probe periods, with the default `phi_suspect`. A longer one, a *long* stall,
+//!   counts only if it is the second within 30 minutes. With the default settings, the first limit is the lower one.
 //!
 //! The reported length halves every 30 minutes, and a restart resets it.
 
@@ -24,8 +25,9 @@ use crate::wire::{Ack, Extension};
 
 /// The time after which a stall counts half.
 const HALF_LIFE: Duration = Duration::from_mins(30);
-/// The longest allowance that a single stall earns, in probe periods per unit of `phi_suspect`. An operator who
-/// raises only the pause tolerance still wants a failed host to leave discovery quickly.
+/// The longest allowance that a single stall earns, in probe periods per unit of `phi_suspect`, the suspicion level
+/// at which a member becomes suspect. This limit is independent of the pause tolerance, because an operator who
+/// raises only that still wants a failed host to be suspected, and so to leave discovery, quickly.
 const PERIODS_PER_PHI: f64 = 1.25;
 
 /// The length of a stall, and the time at which this node learned of it.
@@ -36,6 +38,7 @@ pub struct Stall {
 }
 
 impl Stall {
+    /// The length, halved for every `HALF_LIFE` that has passed.
     fn faded(self, now: Instant) -> Duration {
         if self.length.is_zero() {
             return Duration::ZERO;
@@ -49,7 +52,7 @@ impl Stall {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct OwnStalls {
     longest: Stall,
-    /// The end of the latest stall that was too long to count by itself.
+    /// The end of the latest long stall.
     long_at: Option<Instant>,
 }
 
@@ -91,8 +94,8 @@ impl Context {
         }
 
         if length > self.short_stall_max() {
-            // A long stall counts only if another one ended recently. `at < began` ensures that it really was
-            // another, because each command that was queued during a stall measures that stall again.
+            // A long stall counts only if another one ended recently. Each command that was queued during a stall
+            // measures that same stall again, so the other must have ended before this one began.
             let earlier = self.own_stalls.long_at.replace(now);
             if !earlier.is_some_and(|at| at < began && now.since(at) <= HALF_LIFE) {
                 return;
@@ -109,7 +112,7 @@ impl Context {
         Some(longest).filter(|&length| length > self.assumed_stall())
     }
 
-    /// Records the stall that `ack` reports. An ack without one comes from a steady member.
+    /// Records the stall that `ack` reports, which is zero if it reports none. Acks of other generations are ignored.
     pub fn record_stall(&mut self, ack: &Ack) {
         let length = ack.gossip.extensions.iter().find_map(Extension::as_stall);
         let stall = Stall {

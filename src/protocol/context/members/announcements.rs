@@ -2,7 +2,8 @@
 //!
 //! Metadata that is too large for a datagram is gossiped as an *announcement*, which has only its digest and the
 //! member's address. A *holder* is a member that has the metadata and can be asked for it. A *sweep* runs once per
-//! probe period, and serves as this module's clock.
+//! probe period, and serves as this module's clock. *Anti-entropy*, the comparison of tables between members, later
+//! finds any metadata that this module gives up on.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
@@ -35,12 +36,13 @@ struct Wanted {
     holder: NameHash,
     /// Holders not asked yet, in order of discovery.
     sources: VecDeque<NameHash>,
-    /// Holders already asked. None is asked twice.
+    /// Holders already asked. None is asked twice, until a sweep clears the list.
     asked: Vec<NameHash>,
+    /// The stream of the fetch that is under way.
     running: Option<ExchangeId>,
-    /// The sweeps since the table last had the latest metadata.
+    /// The number of sweeps for which the member's metadata has been outdated or missing.
     sweeps: u32,
-    /// The time of the last retry, counted in sweeps.
+    /// The value of `sweeps` when `take_retries` last returned the member.
     retried: u32,
 }
 
@@ -82,8 +84,8 @@ impl Announcements {
         self.wanted.values().all(Wanted::is_idle)
     }
 
-    /// Records that `source` holds the announced metadata. Returns whether it is newer than the
-    /// pending one.
+    /// Records that `source` holds the announced metadata of `member`, whose address is `address`. Returns whether
+    /// this is a new pending announcement: the member's first, or one that replaces an older one.
     pub fn announced(
         &mut self,
         member: NameHash,
@@ -123,7 +125,7 @@ impl Announcements {
         true
     }
 
-    /// Takes the next fetch to start: the member, its holder and the wanted version.
+    /// Takes the next fetch to start: the member, the holder to ask, and the wanted process and digest.
     pub fn next(&mut self) -> Option<(NameHash, NameHash, ProcessKey, MetadataDigest)> {
         let waits = |(_, wanted): &(&NameHash, &mut Wanted)| {
             wanted.running.is_none() && !wanted.sources.is_empty()
@@ -152,8 +154,9 @@ impl Announcements {
         }
     }
 
-    /// Drops overdue announcements that have no holder left to ask. One that `is_needed` stays, and
-    /// its holders may be asked again. Returns the members whose fetch has just become overdue.
+    /// Drops overdue announcements that have no holder left to ask. One that `is_needed` stays, and forgets whom it
+    /// has asked, so that a holder that is announced again is also asked again. Returns the members whose fetch has
+    /// just become overdue.
     pub fn sweep(&mut self, is_needed: impl Fn(NameHash, ProcessKey) -> bool) -> Vec<NameHash> {
         self.wanted.retain(|&member, wanted| {
             wanted.sweeps = wanted.sweeps.saturating_add(1);
@@ -197,7 +200,8 @@ impl Announcements {
         self.wanted.keys().copied()
     }
 
-    /// Drops the announcement if the table's `version` of the metadata satisfies it.
+    /// Records that the table now has `version` of the metadata of `process`. Drops the announcement unless it is
+    /// of something newer.
     pub fn held(&mut self, member: NameHash, process: ProcessKey, version: u32) {
         let settled =
             |wanted: &Wanted| (wanted.process, wanted.digest.version) <= (process, version);

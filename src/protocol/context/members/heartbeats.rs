@@ -1,4 +1,6 @@
 //! Records the members' heartbeats, and computes the suspicion level (phi) that their absence gives.
+//!
+//! A *heartbeat* is a member's generation, which identifies its run, and a version that counts up within that run.
 
 use std::time::Duration;
 
@@ -55,8 +57,9 @@ impl Context {
         }
     }
 
-    /// Records one piggybacked heartbeat, searching from the ring position `near`.
+    /// Records one piggybacked heartbeat, searching from position `near` in the list of active members.
     fn record_forwarded(&mut self, incoming: &HeartbeatEntry, near: &mut usize) {
+        // A heartbeat of unknown age does not say when the member was alive.
         let Some(age) = incoming.age.nanos() else {
             return;
         };
@@ -92,8 +95,8 @@ impl Context {
     }
 }
 
-/// Stores `beat` if it is a newer heartbeat of the entry's generation. Returns `false` if it is
-/// implausible.
+/// Stores `beat`, which the member produced at `counted_at`, if it is a newer heartbeat of the entry's generation.
+/// Returns `false` only if it is implausibly far ahead. Storing that would make every real heartbeat look old.
 fn count_heartbeat(
     entry: &mut Entry<ArrivalWindow>,
     beat: HeartbeatState,

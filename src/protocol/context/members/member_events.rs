@@ -1,4 +1,6 @@
 //! Turns table changes into [`MemberEvent`]s.
+//!
+//! *Readers* are the users of the member list, such as the API. A *process* is one run of a member.
 
 use std::net::SocketAddr;
 
@@ -8,7 +10,7 @@ use crate::protocol::interface::effects::{Event, EventKind, Evidence, MemberEven
 use crate::protocol::table::Change;
 
 impl Context {
-    /// Reports a change of `member`, if it is visible to readers.
+    /// Reports a change of `member`, if it is visible to readers. Only a suspicion or a death carries `evidence`.
     pub fn emit_change(&mut self, member: NameHash, change: &Change, evidence: Option<Evidence>) {
         let (Some(kind), Some(entry)) = (event_kind(change), self.table.get(member)) else {
             return;
@@ -74,7 +76,7 @@ fn event_kind(change: &Change) -> Option<EventKind> {
             Some(EventKind::MemberRestarted)
         }
         (Status::Dead | Status::Left, Status::Alive) => Some(EventKind::MemberUp),
-        // A higher incarnation alone is invisible to readers.
+        // With the same status and process, only new metadata is news. A higher incarnation alone is not.
         (from, to) if from == to && !new_process => {
             change.metadata.then_some(EventKind::MemberUpdated)
         }

@@ -75,7 +75,7 @@ impl Context {
         digest
     }
 
-    /// Caches a digest that has been verified.
+    /// Caches the digest of the metadata of `process`. The caller must have computed or verified it.
     pub fn keep_digest(&self, member: NameHash, process: ProcessKey, digest: MetadataDigest) {
         self.packing
             .0
@@ -85,8 +85,8 @@ impl Context {
             .digest = Some((process, digest));
     }
 
-    /// `update` in wire form. Metadata that is too large for one record is cut to an excerpt, and the second result
-    /// is then its whole content, to be fetched in parts.
+    /// `update` in wire form. Metadata that is too large for one record is replaced by a short stand-in, its
+    /// *excerpt*. The second result is then the whole content, which peers fetch in parts. Otherwise it is empty.
     pub fn pack(&self, update: RecordUpdate) -> (RecordUpdate, Vec<u8>) {
         let Some(metadata) = update.record.current_metadata() else {
             return (update, Vec::new());
@@ -116,7 +116,7 @@ impl Context {
         with_metadata(update, expanded)
     }
 
-    /// Drops the cache entry of a member that the table has not taken.
+    /// Drops the cache entry of `member` if it is not in the table, as after a rejected record.
     pub fn discard_unlisted(&mut self, member: NameHash) {
         if self.table.get(member).is_none() {
             self.packing.drop(member);
@@ -124,13 +124,13 @@ impl Context {
     }
 }
 
-/// `update` with other metadata.
+/// `update` with `metadata` in place of its own. A shared record is copied only if that changes it.
 pub fn with_metadata(mut update: RecordUpdate, metadata: Arc<Metadata>) -> RecordUpdate {
     if update
         .record
         .metadata
         .as_ref()
-        .is_none_or(|cached| !Arc::ptr_eq(cached, &metadata))
+        .is_none_or(|current| !Arc::ptr_eq(current, &metadata))
     {
         Arc::<Record>::make_mut(&mut update.record).metadata = Some(metadata);
     }

@@ -1,10 +1,15 @@
 //! Chooses the receivers of a push, for updates and events alike.
 //!
-//! A member pushes to random members and to its successors on the *ring*, the list of active members in the order
-//! of their name hashes. With zones, it does that within its own zone, and each zone does the same among the zones.
-//! The first few members of a zone share that work, so a change leaves each zone 4 to 14 times, however large the
-//! zone is. Every zone forwards, which takes a change around a broken link. A zone that is smaller than a round has
-//! too few senders to make up for a lost datagram, so its members fill the round from the ring of all members.
+//! A *push* sends a change at once, without waiting for a probe to carry it. The change starts at its *origin*, and
+//! each member that learns of it forwards it in a few *rounds*. The *ring* is the list of active members in the order
+//! of their name hashes. A `Round` goes to `random` random members, and to `ring` successors on the ring, after the
+//! `ring_offset` successors that earlier rounds have covered.
+//!
+//! With zones, a member does that within its own zone. The zones form a ring too, and each zone likewise pushes to
+//! its successors and to random zones. The first few members of a zone share that work, so a change leaves each zone
+//! 4 to 14 times, however large the zone is. Every zone forwards, which takes a change around a broken link. A zone
+//! that is smaller than a round has too few senders to make up for a lost datagram, so its members fill the round
+//! from the ring of all members.
 //!
 //! Verdicts (suspicions and deaths) and their refutations also go to the peers that would get them without zones.
 //! When most of a zone has failed, the few copies for that zone would rarely reach its survivors. Until the failed
@@ -49,6 +54,7 @@ impl Context {
         let round = self.with_fanout(round);
         let mut peers = self.zoned_peers(round, is_origin);
 
+        // The ring of all members supplies what the zones have not, which is everything in a cluster without zones.
         let room = round.peers().saturating_sub(peers.len());
         let others = self.unzoned_peers(round, &peers);
         peers.extend(others.into_iter().take(room));
@@ -103,6 +109,7 @@ fn positions(count: usize, start: usize, round: Round, rng: &mut impl Rng) -> Ve
     }
     let mut chosen =
         Vec::from_iter((0..round.ring).map(|step| (start + round.ring_offset + step) % count));
+    // Drawing the size of the whole round leaves enough after those that are already chosen are removed.
     let mut random = index::sample(rng, count, round.peers()).into_vec();
     random.retain(|peer| !chosen.contains(peer));
     chosen.extend(random.into_iter().take(round.random));
@@ -110,6 +117,9 @@ fn positions(count: usize, start: usize, round: Round, rng: &mut impl Rng) -> Ve
 }
 
 /// The peers of `round` in this node's zone, and one random member of each other zone that this node informs.
+///
+/// `rings` numbers this node's *neighbours*, the other members of its zone, from its successor on. It numbers the
+/// other zones in the same way, so 0 is the next zone and the highest number is the previous one.
 fn peers_by_zone(
     rings: ZoneRings<'_>,
     mut round: Round,
@@ -135,7 +145,8 @@ fn peers_by_zone(
 }
 
 /// This node's share of the zones that its zone pushes to. The copies of a round are dealt to the zone's members in
-/// turn. As among members, the first go to the succeeding zones and the rest to random ones.
+/// turn, and `rings.rank` is this node's place in that order. As among members, the first copies go to the
+/// succeeding zones and the rest to random ones. If there are no more zones than copies, all go to the zones in turn.
 fn assigned_zones(rings: ZoneRings<'_>, round: Round, rng: &mut impl Rng) -> BTreeSet<usize> {
     // The deal continues after the members that earlier rounds used. Those rounds sent `ring_offset` copies to
     // successors, and at most as many to random zones.

@@ -2,6 +2,10 @@
 //!
 //! A merge also updates the *side tables*, which hold state per member outside the table: the ends of maintenance
 //! *windows*, and the *announcements* of metadata that is too large for gossip and has yet to be fetched.
+//!
+//! A record has a *claim* and may have *metadata*, which holds the address, tags and services. The claim states the
+//! member's status, its *process* (one run, identified by generation and node id) and its *incarnation*, which the
+//! member raises to refute a suspicion.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -75,10 +79,12 @@ impl Context {
 
     /// Merges a record into the table and its side tables, without gossiping or reporting it.
     pub fn merge(&mut self, incoming: &RecordUpdate) -> Option<Change> {
-        // The cache knows metadata only by its version, so it could not tell the two contents apart.
+        // `packing` caches the digest of each member's metadata by version. If the merge replaces the content under
+        // the same version, the cached digest would be wrong.
         if self.conflicts_with_table(&incoming.record) {
             self.packing.drop(incoming.record.name.hash());
         }
+        // The heartbeat statistics with which a new entry starts.
         let no_arrivals = || ArrivalWindow::new(self.config.probe_period);
         let change = self.table.merge(self.now, incoming, no_arrivals);
         if change.is_none() && self.table.is_full_for(incoming.record.name.hash()) {
@@ -99,6 +105,7 @@ impl Context {
         let Some(held) = held.and_then(|entry| entry.record.current_metadata()) else {
             return;
         };
+        // An announcement of this version or an older one no longer needs a fetch.
         let process = (held.generation, held.node_id);
         self.announced.held(member, process, held.version);
     }
@@ -106,11 +113,12 @@ impl Context {
     /// Brings a member's window into line with its merged record.
     fn update_window(&mut self, incoming: &RecordUpdate) {
         let Some(received_metadata) = &incoming.record.metadata else {
-            // A window ends with the metadata that states it.
+            // A bare claim starts no window. It can still end one, by hiding the metadata that states it.
             self.drop_stale_window(incoming.record.name.hash());
             return;
         };
         let member = incoming.record.name.hash();
+        // Fast path: there is no window to start, and none to end.
         if received_metadata.maintenance.is_none() && self.windows.is_empty() {
             return;
         }
@@ -127,15 +135,16 @@ impl Context {
         }
     }
 
+    /// Drops the window of `member` if the metadata that readers see no longer states one.
     fn drop_stale_window(&mut self, member: NameHash) {
         if self.windows.is_empty() {
             return;
         }
         let entry = self.table.get(member);
-        let runs = entry
+        let has_window = entry
             .and_then(Entry::shown_metadata)
             .is_some_and(|metadata| metadata.maintenance.is_some());
-        if !runs {
+        if !has_window {
             self.windows.drop(member);
         }
     }
@@ -175,7 +184,7 @@ impl Context {
     }
 
     /// Makes expired maintenance windows visible to readers. Records stay unchanged: each node
-    /// expires windows by its own clock, which must not make fingerprints differ.
+    /// expires windows by its own clock, which must not make the hashes of their tables differ.
     pub fn end_windows(&mut self) {
         if self.windows.take_ended(self.now) {
             self.table.note_seen_change();
@@ -240,6 +249,8 @@ impl Context {
         let record = self.released_record(entry);
         let large = record.current_metadata();
         let large = large.filter(|metadata| metadata.is_large());
+        // This node names itself as the holder, the member to fetch from. An announcement of newer metadata that it
+        // is still fetching takes precedence.
         let held = large.map(|metadata| {
             let digest = self.metadata_digest(member, metadata);
             (metadata.address, digest, self.local.hash)
@@ -283,12 +294,12 @@ impl Context {
     }
 }
 
-/// An update that changes only the state of `entry`.
+/// An update that changes only the claim of `entry`.
 pub fn restated(entry: &Entry<ArrivalWindow>, claim: StatusClaim) -> RecordUpdate {
     state_update(&entry.record, entry.version, claim)
 }
 
-/// An update that changes only the state of `record`, which need not be in the table.
+/// An update that changes only the claim of `record`, which need not be in the table.
 pub fn state_update(record: &Record, version: Version, claim: StatusClaim) -> RecordUpdate {
     let record = Record {
         name: record.name.clone(),

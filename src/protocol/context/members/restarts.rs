@@ -44,7 +44,8 @@ impl Context {
         self.is_restarting(member) || self.is_restart_overdue(member)
     }
 
-    /// Whether `member` has neither returned nor answered since the end of its grace period.
+    /// Whether the grace period of `member` has ended, and it has neither returned as a new process nor answered a
+    /// request sent since. Such an answer would show that the old process is still running.
     pub fn is_restart_overdue(&self, member: NameHash) -> bool {
         self.grace_end(member)
             .is_some_and(|end| self.now >= end && self.answered_at(member) < Some(end))

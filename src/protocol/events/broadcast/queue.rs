@@ -136,6 +136,7 @@ impl BroadcastQueue {
     /// Takes up to `max` events of one round that are due by `until` and fit into `room` bytes. The
     /// first is taken even if it does not fit.
     pub fn take(&mut self, until: Instant, room: usize, max: usize) -> Vec<Broadcast> {
+        // Events that have never been sent go before repeats.
         let is_first_round = self.unsent.front().is_some_and(|next| next.due <= until);
         let mut taken: Vec<Broadcast> = Vec::new();
         let mut bytes = 0;
@@ -172,6 +173,7 @@ impl BroadcastQueue {
             broadcast.due = now + pause;
             // Only the first round collects acknowledgements.
             broadcast.item.collects = false;
+            // `FORWARDED_MAX` also limits the repeats, including those of local events. Further ones are dropped.
             if broadcast.round < broadcast.rounds && self.repeats.len() < FORWARDED_MAX {
                 self.repeats.push_back(broadcast);
             }
