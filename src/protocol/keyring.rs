@@ -2,7 +2,7 @@
 //!
 //! Pings and acks carry a checksum of the keyring. Two members whose checksums differ send each
 //! other their keyrings and merge them. Keys go only to joiners and to the advertised address of an
-//! active member. Every poll ends with exactly one report, even after a reset.
+//! active member. Every poll ends with exactly one report, even if the node resets its state meanwhile.
 //!
 //! The core encrypts nothing. The driver does, with the keyring from
 //! [`Event::KeyringChanged`](super::Event::KeyringChanged).
@@ -10,8 +10,9 @@
 //! A member that was absent during a rotation catches up, as long as the others still accept the key with which it
 //! encrypts. Otherwise they cannot read its messages, and `rumord info` lists its address.
 //!
-//! A keyring starts as the agent's key file, and spreads only once `rumord keys` has changed it. That first change is
-//! refused if it would also spread a key from the file that the command does not name.
+//! A keyring starts as the agent's key file, and spreads only once `rumord keys` has changed it. From then on all its
+//! keys spread. That first change is therefore refused if it would spread a key from the file that the command does not
+//! name.
 
 mod distribution;
 mod poll;
@@ -46,7 +47,7 @@ struct Poll {
     silent: SortedSet<NameHash>,
     answers: SortedMap<NameHash, KeysHeld>,
     /// The member after which the next round continues.
-    asked: NameHash,
+    last_asked: NameHash,
 }
 
 /// Holds the keyring, keeps it in step with the cluster and runs polls.
@@ -117,11 +118,11 @@ impl KeyManager {
             until: now + POLL_TIMEOUT,
             silent: members.collect(),
             answers: SortedMap::new(),
-            asked: NameHash::MIN,
+            last_asked: NameHash::MIN,
         });
     }
 
-    /// Records an answer. Returns whether it was expected.
+    /// Records a member's answer to the poll. Returns whether the poll was waiting for it.
     fn note_held(&mut self, held: &KeyringSummary) -> bool {
         let Some(poll) = &mut self.poll else {
             return false;
@@ -138,26 +139,26 @@ impl KeyManager {
     }
 
     /// Stops waiting for members that are no longer active.
-    fn retain_asked(&mut self, is_active: impl Fn(NameHash) -> bool) {
+    fn stop_waiting_for_inactive(&mut self, is_active: impl Fn(NameHash) -> bool) {
         if let Some(poll) = &mut self.poll {
             poll.silent.retain(|&member| is_active(member));
         }
     }
 
-    /// The next batch of members that have not answered.
+    /// The next batch of members that have not answered. It continues after the previous batch, and wraps around.
     fn next_round(&mut self) -> Vec<NameHash> {
         let Some(poll) = &mut self.poll else {
             return Vec::new();
         };
-        let asked = poll.asked;
-        let after = poll.silent.iter().filter(|&&member| member > asked);
-        let before = poll.silent.iter().filter(|&&member| member <= asked);
+        let last_asked = poll.last_asked;
+        let after = poll.silent.iter().filter(|&&member| member > last_asked);
+        let before = poll.silent.iter().filter(|&&member| member <= last_asked);
         let round: Vec<NameHash> = after
             .chain(before)
             .copied()
             .take(ROUND_MEMBERS_MAX)
             .collect();
-        poll.asked = round.last().copied().unwrap_or(asked);
+        poll.last_asked = round.last().copied().unwrap_or(last_asked);
         round
     }
 

@@ -176,16 +176,17 @@ impl Lifecycle {
             .update(cx, membership, events, &self.rejoin, is_outsider);
     }
 
-    /// Whether this node must not answer as a member.
+    /// Whether this node must not answer as a member, for example because it has not joined yet or has lost its name.
     pub fn is_outsider(&self, cx: &Context) -> bool {
         cluster_view::is_outsider(cx, &self.rejoin, &self.conflict, &self.joins)
     }
 
-    /// Records a ping for this process.
+    /// Records that a ping addressed to this process has arrived.
     pub fn note_ping(&mut self, cx: &Context) {
         self.joins.clock.note_ping();
-        // A ping counts as contact, like an ack. If a clone of this node's disk has taken its place in the peers'
-        // tables, this node may get no ack for a while, although it was never away.
+        // A node keeps its name against a clone of its disk only if its contact with the cluster was unbroken. A ping
+        // counts as contact, like an ack: once the clone has taken this node's place in the peers' tables, this node
+        // may get no ack for a while, although it was never away.
         self.generations.note_contact(cx);
     }
 

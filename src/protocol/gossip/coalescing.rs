@@ -2,7 +2,8 @@
 //!
 //! A change is first *withheld*, and later *released* to the peers as a patch, together with those that have
 //! followed it. The local table always has the latest version. Until the release, peers get the last released one
-//! on every path, so that a fetch or a sync cannot start spreading the newer one.
+//! on every path, so that a fetch or a sync cannot start spreading the newer one. `cx.released` holds that version, and
+//! is `None` while nothing is withheld.
 //!
 //! A *registration* is a change that only adds service instances. A *lull* is a pause that ends a burst of them.
 
@@ -51,7 +52,7 @@ pub struct Coalescer {
     deadline: Option<Instant>,
     /// The time of the latest registration, and how long it waits for another.
     registered: Option<(Instant, Duration)>,
-    /// The patch that leads to the released version.
+    /// The patch that leads to the released version, unless that version was sent without one.
     last_patch: Option<Arc<Patch>>,
     /// The times of the releases within [`CHAIN_WINDOW`] of the latest.
     released_at: Vec<Instant>,
@@ -68,9 +69,11 @@ impl Coalescer {
         }
     }
 
+    /// The time of the next release, if anything is withheld. It is due when the latest registration has waited in
+    /// vain for another, or at the deadline if that is earlier. The release rate may delay it further.
     pub fn next_release(&self, cx: &Context) -> Option<Instant> {
-        let waited = self.registered.map_or(cx.now, |(at, wait)| at + wait);
-        let due = self.deadline?.min(waited);
+        let wait_ends_at = self.registered.map_or(cx.now, |(at, wait)| at + wait);
+        let due = self.deadline?.min(wait_ends_at);
         Some(due.max(cx.now + self.budget.wait(cx.now)))
     }
 
@@ -78,13 +81,14 @@ impl Coalescer {
         let members = u32::try_from(members).unwrap_or(u32::MAX);
         let lull = (LULL_PER_MEMBER * members).clamp(LULL_MIN, LULL_MAX);
 
+        // A change is due at once, unless it is a registration that continues a burst.
         let mut deadline = now;
         if pace == Pace::Batched {
             let mut wait = Duration::ZERO;
-            if let Some((at, last)) = self.registered
-                && now.since(at) < lull
+            if let Some((previous_at, previous_wait)) = self.registered
+                && now.since(previous_at) < lull
             {
-                wait = (2 * last).clamp(FIRST_WAIT, lull);
+                wait = (2 * previous_wait).clamp(FIRST_WAIT, lull);
                 deadline = now + DELAY_MAX_LULLS * lull;
             }
             self.registered = Some((now, wait));
@@ -93,7 +97,7 @@ impl Coalescer {
         self.deadline = Some(self.deadline.map_or(deadline, |held| held.min(deadline)));
     }
 
-    /// Records a release and returns its patch.
+    /// Records the release of `next` and returns its patch, or `None` if it differs too much from `base`.
     fn release(
         &mut self,
         now: Instant,
@@ -107,6 +111,7 @@ impl Coalescer {
         let last = self.last_patch.take();
         let patch = Patch::between(base, next, digest)?;
         self.released_at.retain(|&at| now.since(at) < CHAIN_WINDOW);
+        // The patch repeats one step of the previous patch for each recent release.
         let patch = Arc::new(match last {
             Some(last) => patch.after(&last, self.released_at.len()),
             None => patch,
@@ -145,6 +150,7 @@ impl Disseminator {
         }
     }
 
+    /// Releases the local record as an ordinary push, without a patch.
     fn push_local(&mut self, cx: &mut Context) {
         cx.released = None;
         note_release(cx);
@@ -170,6 +176,7 @@ impl Disseminator {
     }
 }
 
+/// Records the time of a release to any peers. A leave waits until that change has had time to spread.
 fn note_release(cx: &mut Context) {
     cx.local.metadata_sent_at = (!cx.table.active().is_empty()).then_some(cx.now);
 }

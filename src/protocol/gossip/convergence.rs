@@ -59,9 +59,9 @@ impl Disseminator {
     }
 
     fn restart_tracking(&mut self, cx: &Context) {
-        let own = cx.index_of(cx.local.hash);
+        let own_index = cx.index_of(cx.local.hash);
         self.holders
-            .begin(cx.table.fingerprint(), cx.table.alive(), own);
+            .begin(cx.table.fingerprint(), cx.table.alive(), own_index);
     }
 
     /// Merges the holders reported by `sender` if its fingerprint equals the local one. Call this
@@ -83,6 +83,8 @@ impl Disseminator {
             return;
         }
         self.track_table(cx);
+
+        // The sender is a holder itself, provided that it is the generation that the table lists.
         if !self.holders.is_complete()
             && let Some(listed) = cx.target(sender.member)
             && listed.generation == sender.generation
@@ -91,6 +93,7 @@ impl Disseminator {
             self.holders.insert(index);
         }
 
+        // Equal tables have the same members, so a set that does not fit this table is invalid.
         if self.holders.merge(&gossip.holders).is_err() {
             cx.reject(Rejection::Agreement);
         }
@@ -114,13 +117,14 @@ impl Disseminator {
     /// unchanged for a moment, because every change clears the set.
     pub fn arm_convergence(&mut self, cx: &mut Context) {
         self.track_table(cx);
-        let wanted = self.holders.wanted(cx.now);
-        let Some(pause) = wanted.filter(|_| cx.run_state == RunState::Ready && !self.all_agree(cx))
+        let requested_pause = self.holders.wanted(cx.now);
+        let Some(pause) = requested_pause.filter(|_| cx.run_state == RunState::Ready && !self.all_agree(cx))
         else {
             cx.timers.cancel(Timer::Convergence);
             return;
         };
 
+        // A running timer is kept, unless it would fire before the table has been quiet for long enough.
         let quiet_at = cx.table.changed_at() + cx.config.quiet;
         let armed = cx.timers.deadline(Timer::Convergence);
         if armed.is_none_or(|armed| armed < quiet_at) {
@@ -165,6 +169,7 @@ impl Disseminator {
     /// Whether every active member is known to have held the table, except those that are down during a maintenance
     /// window.
     pub fn all_agree(&self, cx: &Context) -> bool {
+        // The excused members are among the missing ones, so equal counts mean that nobody else is missing.
         let off = cx.members_off_for_maintenance();
         let excused = off.filter(|&member| !self.is_holder(cx, member));
         self.holders.is_complete() || self.holders.missing() == excused.count()
@@ -190,12 +195,13 @@ impl Disseminator {
     /// The members not known to hold the table, sorted by name.
     pub fn laggards(&self, cx: &Context, now: Instant) -> Vec<Laggard> {
         let lags = |&&member: &&NameHash| {
-            let given_up = cx
+            // A member that this node declared dead during isolation always lags, whatever its bit says.
+            let is_shown_dead = cx
                 .table
                 .get(member)
                 .is_some_and(|entry| entry.isolated_verdict);
             let index = cx.index_of(member);
-            given_up || index.is_some_and(|index| !self.holders.contains(index))
+            is_shown_dead || index.is_some_and(|index| !self.holders.contains(index))
         };
         let laggard = |&member: &NameHash| {
             let heard = cx.contact(member).and_then(|contact| contact.table_at);

@@ -55,15 +55,16 @@ impl Pacer {
         self.full = true;
     }
 
-    /// Records a sent datagram. The backlog is capped, so that batching ends soon after the storm. Under congestion, a
-    /// datagram counts several times, so that batching starts sooner.
+    /// Records a sent datagram. Under congestion, it counts several times, so that batching starts sooner.
     pub fn record_datagram(&mut self, cx: &Context) {
         self.sent.add(cx.now, packet_time(cx.backoff.factor()));
+
+        // The backlog is capped at half a second's datagrams above the burst, so batching ends soon after the storm.
         self.sent
             .spill(cx.now, packet_time(PACKET_BURST + PACKET_RATE / 2));
     }
 
-    /// The earliest time of the next push.
+    /// The earliest time of the next push. Congestion widens even the ordinary window, by the backoff factor.
     pub fn next_push(&self, cx: &Context) -> Instant {
         if self.is_batching() && !self.full {
             self.pushed_at + wide_window(cx)
@@ -86,6 +87,7 @@ impl Pacer {
     /// Counts a suspicion, death or leave, and returns the time of its first push.
     pub fn schedule_verdict(&mut self, cx: &Context) -> Instant {
         let due = cx.now + cx.config.push_delay;
+        // The bucket does not count this verdict yet, so the test is whether one more would exceed the burst.
         let is_storm = self.verdicts.level(cx.now) > VERDICT_INTERVAL * (VERDICT_BURST - 1);
         self.verdicts.add(cx.now, VERDICT_INTERVAL);
 
@@ -101,6 +103,7 @@ impl Pacer {
         }
     }
 
+    /// Whether the datagrams sent up to the latest push have exceeded the burst.
     fn is_batching(&self) -> bool {
         self.sent.level(self.pushed_at) > packet_time(PACKET_BURST)
     }

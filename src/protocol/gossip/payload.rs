@@ -58,8 +58,8 @@ impl Payload {
         }
     }
 
-    /// Adds `update` and the origin of its verdict, unless `member` already has an update. Returns
-    /// `false` if they do not fit.
+    /// Adds `update`, with its origin if it is a verdict. Returns `false` if they do not fit. A message has one update
+    /// per member, so a second one is skipped and counts as added.
     fn put(&mut self, cx: &Context, member: NameHash, update: Update) -> bool {
         let origin = cx.verdict_origin(member);
         let Some(origin) = origin.filter(|_| !self.members.contains(&member)) else {
@@ -96,11 +96,13 @@ impl Payload {
         update: Update,
         attachment: Attachment,
     ) -> bool {
-        if attachment == Attachment::default() || self.members.contains(&member) {
+        let is_empty = attachment == Attachment::default();
+        if is_empty || self.members.contains(&member) {
             return self.put(cx, member, update);
         }
 
         let entry_bytes = attachment.entry_bytes();
+        // The first attachment also pays for the list that holds them all.
         let bytes = entry_bytes + usize::from(self.attachments.is_empty()) * Attachment::LIST_BYTES;
         if entry_bytes > self.attachment_room || bytes > self.room {
             return false;
@@ -200,7 +202,7 @@ impl Disseminator {
         }
     }
 
-    /// Adds the most recently changed records.
+    /// Adds the most recently changed records, for a peer whose table differs.
     pub(super) fn add_recent(&self, cx: &Context, payload: &mut Payload) {
         for member in self.queue.recent() {
             if !self.put(cx, payload, member, Form::Record, Span::None) {
@@ -216,12 +218,12 @@ impl Disseminator {
         let wanted = cx.config.heartbeats_per_message.min(fitting);
 
         // The scan skips members without a recent heartbeat. Its bound keeps a message cheap if most members lack one.
-        let ring = cx.table.active().len();
+        let ring_size = cx.table.active().len();
         let mut position = cx.table.ring_after(self.heartbeat_cursor);
-        let mut looks_left = ring.min(4 * wanted);
+        let mut looks_left = ring_size.min(4 * wanted);
         let mut picked = 0;
         while looks_left > 0 && picked < wanted {
-            if position >= ring {
+            if position >= ring_size {
                 position = 0;
             }
             let (member, entry) = cx.table.active_at(position);
@@ -241,7 +243,7 @@ impl Disseminator {
     }
 }
 
-/// Adds the status of `member`, which receives the message, unless it is alive.
+/// Tells `member`, which receives the message, its own status unless that is alive, so that it can refute.
 pub(super) fn add_peer_status(cx: &Context, member: NameHash, payload: &mut Payload) {
     let Some(entry) = cx.table.get(member) else {
         return;
@@ -276,7 +278,8 @@ fn heartbeat_entry(
         .now
         .as_nanos()
         .saturating_sub(entry.counted_at.as_nanos());
-    (version.0 > 0 && age < HEARTBEAT_AGE_MAX).then(|| HeartbeatEntry {
+    let has_heartbeat = version.0 > 0;
+    (has_heartbeat && age < HEARTBEAT_AGE_MAX).then(|| HeartbeatEntry {
         member: NameHashHigh::of(member),
         generation: GenerationLow::of(entry.record.claim.generation),
         version: VersionLow::of(version),

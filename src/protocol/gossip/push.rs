@@ -1,7 +1,8 @@
 //! Pushes updates without waiting for a probe.
 //!
 //! Each update is pushed in several rounds, each to other peers. Updates that are due for the same round share a
-//! datagram. A *routine* update is a change of tags or services at low packet loss, and gets fewer copies.
+//! datagram. A *routine* update is a change of tags or services at low packet loss, and gets fewer copies. A *verdict*
+//! declares a member suspect or dead, and a *refutation* is that member's denial.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -37,6 +38,7 @@ impl Disseminator {
         // Updates that are almost due go along, so that they share a datagram.
         let until = cx.now + cx.config.push_window / 2;
         for _ in 0..common::ROUNDS_MAX {
+            // A silent node has yielded its name to another process, and must not gossip.
             if cx.table.active().is_empty() || cx.is_silent() {
                 self.discard_due(cx, until);
                 return;
@@ -58,7 +60,8 @@ impl Disseminator {
         };
 
         if self.queue.is_routine(member) && is_latest() {
-            // A copy that arrives in the last quarter of the gap between two rounds does not count.
+            // A copy does not count in the last quarter of the gap before this node's second round. It probably belongs
+            // to its sender's second round, and so does not show that the first one has worked.
             self.queue
                 .count_copy(member, cx.now + cx.config.push_gap / 4);
         }
@@ -68,6 +71,7 @@ impl Disseminator {
     fn discard_due(&mut self, cx: &Context, until: Instant) {
         while let Some((_, batch)) = self.queue.due_batch(until) {
             let members: Vec<NameHash> = batch.into_iter().map(|(member, _)| member).collect();
+            // A schedule of zero rounds leaves none to follow, so the gap does not matter.
             self.queue.pushed(&members, cx.now, Duration::ZERO, 0);
         }
     }
@@ -103,6 +107,7 @@ impl Disseminator {
         // The number of rounds depends on the batch, so an update may be past the last one.
         let round = rounds.get(number).or(rounds.last());
         if let (Some(&round), Some(message)) = (round, payload.into_push(cx)) {
+            // A member sends additional copies of its own update to other zones.
             let is_origin = done.contains(&cx.local.hash);
             let mut sent = batch.iter().take(done.len());
             // Verdicts also go to peers chosen without regard to zones. When most of a zone has failed, the few copies

@@ -1,9 +1,11 @@
 //! The queue of updates to push and piggyback.
 //!
-//! A change is pushed to a few random members, which is fast (log N hops), and to the successors on
-//! the hash ring, which is complete: every member is the ring target of equally many nodes. Later
-//! rounds go to further successors and reach hosts that were stalled. After its rounds an update is
-//! dropped; fingerprint comparison finds anything that was missed.
+//! A change is pushed to a few random members, which is fast (log N hops). It is also pushed to this node's successors
+//! on the *ring*, the members in the order of their name hashes. That is complete: every member is the ring target of
+//! equally many nodes. Later rounds go to further successors and reach hosts that were stalled.
+//!
+//! An update is dropped once it has had its rounds and has been piggybacked on enough messages. Members find anything
+//! that they have missed by comparing *fingerprints*, the hashes of their tables.
 //!
 //! A *routine* change, which is one of tags or services, skips its later rounds once as many copies have arrived as the
 //! ring should deliver. A missing copy shows new loss or failed members long before the probes do.
@@ -58,14 +60,16 @@ struct Item {
     due: Option<Instant>,
     /// The number of messages on which the update has been piggybacked.
     transmits: u8,
-    /// The copies received, which are counted only for a routine change.
+    /// The copies received, including the one that brought the change. Further ones count only for a routine change.
     copies: usize,
 }
 
 impl Item {
+    /// Whether the rounds after the first are needed.
     fn needs_repeats(&self) -> bool {
         match self.urgency {
             Urgency::Suspicion => false,
+            // In the first round, each node sends to `ring` successors, so that many copies should arrive.
             Urgency::Routine => self.copies < ROUTINE_ROUNDS[0].ring,
             _ => true,
         }
@@ -80,6 +84,7 @@ pub struct UpdateQueue {
     items: BTreeMap<NameHash, Item>,
     /// The scheduled pushes in order. The earliest is read after every input.
     due: BTreeSet<(Instant, NameHash)>,
+    /// The members that changed last, newest first. They stay here after their update is dropped.
     recent: VecDeque<NameHash>,
 }
 
@@ -94,7 +99,7 @@ impl UpdateQueue {
         }
     }
 
-    /// Queues an update about `member`.
+    /// Queues an update about `member`, whose first push is at `due`.
     pub fn publish(&mut self, member: NameHash, form: Form, urgency: Urgency, due: Instant) {
         // The new update also stands for the one that it replaces. It therefore keeps the larger form, and may not skip
         // rounds that the replaced update still needed.
@@ -118,8 +123,9 @@ impl UpdateQueue {
         self.set_due(member, None);
         self.items.insert(member, item);
 
-        let pushed = urgency != Urgency::PiggybackOnly && self.spreading == Spreading::Prompt;
-        self.set_due(member, pushed.then_some(due));
+        // `Prompt` is the default. The other mode models plain SWIM, which only piggybacks.
+        let is_pushed = urgency != Urgency::PiggybackOnly && self.spreading == Spreading::Prompt;
+        self.set_due(member, is_pushed.then_some(due));
         self.note_recent(member);
     }
 
@@ -157,7 +163,8 @@ impl UpdateQueue {
         self.items.len()
     }
 
-    /// The number of a round and its updates that are due by `until`, most urgent first.
+    /// The next batch among the updates that are due by `until`: the round number of the most urgent one, and all
+    /// that are due for that same round, most urgent first.
     #[must_use]
     pub fn due_batch(&self, until: Instant) -> Option<(usize, Vec<(NameHash, Form)>)> {
         let mut due: Vec<_> = self
@@ -208,7 +215,8 @@ impl UpdateQueue {
         }
     }
 
-    /// Records a push of `members` and schedules their next round, if any, after `gap`.
+    /// Records a push of `members`. Their next round follows after `gap`, unless they have had all `rounds` or need no
+    /// more.
     pub fn pushed(&mut self, members: &[NameHash], now: Instant, gap: Duration, rounds: usize) {
         for member in members {
             if let Some(item) = self.items.get_mut(member) {
@@ -249,6 +257,7 @@ impl UpdateQueue {
         self.recent.iter().copied()
     }
 
+    /// Drops the update once it has no push left, and has been piggybacked on the required number of messages.
     fn drop_if_done(&mut self, member: NameHash) {
         if let Some(item) = self.items.get(&member)
             && item.due.is_none()

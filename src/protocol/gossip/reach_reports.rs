@@ -41,6 +41,7 @@ pub enum ReportSource {
 /// One report.
 #[derive(Clone, Debug)]
 pub struct Report {
+    /// The observer's generation. Report numbers are compared only within one.
     pub generation: GenerationLow,
     number: u32,
     source: ReportSource,
@@ -64,9 +65,9 @@ pub struct ReachReports {
 pub enum Merged {
     /// The report was stored.
     Kept,
-    /// The report was not new.
+    /// The report was not new, or has expired.
     Known,
-    /// The report was rejected.
+    /// The report's number jumped too far, or there was no room for another observer.
     Refused,
 }
 
@@ -82,7 +83,7 @@ impl ReachReports {
         unreached.truncate(SUBJECTS_MAX);
         let is_due = match self.reports.get(&own) {
             None => !unreached.is_empty(),
-            // A stale or forged report in this node's name is circulating, and must be replaced.
+            // `supersede` has raised the number: a stale or forged report in this node's name must be replaced.
             Some(held) if held.number < self.number => true,
             Some(held) => {
                 let age = now.since(held.made);
@@ -122,7 +123,8 @@ impl ReachReports {
         {
             // The observer's own report replaces a forwarded one even if its number is lower, because that one may be
             // forged.
-            let corrected = source > held.source && report.number < held.number;
+            let is_more_direct = source > held.source;
+            let corrected = is_more_direct && report.number < held.number;
             if report.number <= held.number && !corrected {
                 return Merged::Known;
             }
@@ -134,6 +136,7 @@ impl ReachReports {
             return Merged::Refused;
         }
 
+        // A path's age counts back from the making of the report, and the report's age from now.
         let since = |incoming: &Unreached| (*incoming, now.before(age + incoming.age.duration()));
         let kept = Report {
             generation: report.generation,
@@ -205,7 +208,7 @@ impl ReachReports {
 }
 
 impl Report {
-    /// Whether the content is equal, ignoring ages.
+    /// Whether `unreached` lists the same members, blocked in the same ways. Ages are ignored.
     fn same_content(&self, unreached: &[(Unreached, Instant)]) -> bool {
         let key = |(incoming, _): &(Unreached, Instant)| (incoming.subject, incoming.ways);
         self.unreached.iter().map(key).eq(unreached.iter().map(key))

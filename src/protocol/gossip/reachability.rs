@@ -75,6 +75,7 @@ impl Disseminator {
 
     /// Publishes this node's own blocked paths.
     pub fn report_unreached(&mut self, cx: &Context, unreached: Vec<(Unreached, Instant)>) {
+        // An empty list is reported only to withdraw an earlier report.
         if unreached.is_empty() && self.reports.is_empty() {
             return;
         }
@@ -176,16 +177,17 @@ impl Disseminator {
     /// Infers the cause from the reports of both ends.
     fn cause(&self, observer: NameHash, incoming: &Unreached) -> ReachCause {
         let ways = incoming.ways;
-        let back = self.reports.get(incoming.subject).and_then(|report| {
+        let reverse_path = self.reports.get(incoming.subject).and_then(|report| {
             let about = |(back, _): &&(Unreached, Instant)| back.subject == observer;
             report.unreached.iter().find(about)
         });
-        let heard_there = back.is_some_and(|(back, _)| back.ways.heard);
+        let observer_hears_subject = ways.heard;
+        let subject_hears_observer = reverse_path.is_some_and(|(back, _)| back.ways.heard);
 
         // A probe needs both directions, so the end that still hears the other shows which one works.
         match (ways.datagrams_lost, ways.streams_lost) {
-            (true, _) if ways.heard => ReachCause::OneWayThere,
-            (true, _) if heard_there => ReachCause::OneWayBack,
+            (true, _) if observer_hears_subject => ReachCause::OneWayThere,
+            (true, _) if subject_hears_observer => ReachCause::OneWayBack,
             (true, true) => ReachCause::NoPath,
             (true, false) => ReachCause::UdpBlocked,
             (false, true) => ReachCause::TcpBlocked,

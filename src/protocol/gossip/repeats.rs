@@ -28,7 +28,7 @@ const ROUND_TRIP_PERIODS: u32 = 10;
 /// The changes that remain to be repeated, at most one per member.
 #[derive(Clone, Debug, Default)]
 pub struct Repeats {
-    /// Each with the time at which it was queued, oldest first.
+    /// The members that have changed, each with the time at which it was queued, oldest first.
     queue: VecDeque<(Instant, NameHash)>,
     /// The time of the latest change.
     changed_at: Instant,
@@ -52,6 +52,7 @@ impl Repeats {
             // The oldest entry has changed again. An early repeat would now carry the new version, and overtake the
             // tree that is still spreading it.
             Some(0) => self.early_at = None,
+            // The queued entry will carry the new version.
             Some(_) => {}
             None => self.queue.push_back((cx.now, member)),
         }
@@ -67,7 +68,8 @@ impl Repeats {
         self.changed_at = cx.now;
     }
 
-    /// Whether the previous change is too old to have shared a datagram with a new one.
+    /// Whether a new change is rare: the previous one is too old to have shared a datagram with it. A batch leaves
+    /// `BATCH_GAPS` after its oldest change, and takes only those that have waited one gap, hence the `- 1`.
     fn is_quiet(&self, cx: &Context) -> bool {
         self.queue.is_empty() && cx.now.since(self.changed_at) > (BATCH_GAPS - 1) * repeat_gap(cx)
     }
@@ -109,8 +111,9 @@ fn tree_time(cx: &Context) -> Option<Duration> {
     Some(processing + TREE_ROUND_TRIPS * slowest)
 }
 
-/// The minimum time between forwarding a change and repeating it in a batch. Three times this would save about
-/// 12 % of a change's CPU time, but a lost datagram would take three times as long to repair.
+/// The minimum time between forwarding a change and repeating it in a batch. Congestion lengthens it by the backoff
+/// factor. A gap three times as long would save about 12 % of a change's CPU time, but a lost datagram would take three
+/// times as long to repair.
 fn repeat_gap(cx: &Context) -> Duration {
     let gap = cx.config.push_gap * cx.backoff.factor();
 

@@ -1,9 +1,9 @@
 //! Broadcasts routine changes of large metadata with two copies per member instead of four or more.
 //!
 //! Such a change travels as an *announcement*: a digest of the new metadata, usually with a patch. The member that has
-//! changed splits the hash ring into segments, and sends the announcement to the first member of each. It adds a
-//! *span*, which tells that member how many successors to inform in the same way. A member forwards once it has the
-//! metadata, so children that need to fetch it can ask their parent.
+//! changed splits the *ring*, all members in the order of their name hashes, into segments. It sends the announcement
+//! to the first member of each, with a *span* that tells that member how many successors to inform in the same way. A
+//! member forwards once it has the metadata, so children that need to fetch it can ask their parent.
 //!
 //! A lost datagram or a dead member leaves a hole. Every member therefore repeats its recent changes
 //! to the member opposite on the ring, which is in another branch. A member that
@@ -49,6 +49,7 @@ enum Role {
 /// The latest announced version of one member's metadata.
 #[derive(Clone, Debug)]
 struct Broadcast {
+    /// The generation and node id of the member. Versions are comparable only within one process.
     process: ProcessKey,
     digest: MetadataDigest,
     patch: Option<Arc<Patch>>,
@@ -101,7 +102,7 @@ impl Tree {
 }
 
 impl Disseminator {
-    /// Records what arrived with an announcement. Call this before merging it.
+    /// Records the span and the patch that arrived with an announcement. Call this before merging it.
     pub fn on_attachment(
         &mut self,
         cx: &Context,
@@ -123,6 +124,7 @@ impl Disseminator {
         let known = self.tree.broadcasts.get(&member);
         let is_outdated =
             |known: &Broadcast| (known.process, known.digest.version) < (process, digest.version);
+        // A version that is newer than both the table's and the tracked one starts a new broadcast.
         if held.version < digest.version && known.is_none_or(is_outdated) {
             self.begin_broadcast(cx, member, process, digest);
         }
@@ -194,8 +196,10 @@ impl Disseminator {
             self.tree.repeats.on_missed(cx, member);
         }
 
-        let wanted = cx.announced.wanted(member);
-        let latest = wanted.map_or(held.version, |(_, digest)| digest.version);
+        // The latest version is one that is still to be fetched, if there is any, or else the one in the table. The
+        // tree spreads it only if this node has a span for exactly that version.
+        let to_fetch = cx.announced.wanted(member);
+        let latest = to_fetch.map_or(held.version, |(_, digest)| digest.version);
         if broadcast.role == Role::Bystander || latest != broadcast.digest.version {
             return false;
         }
@@ -203,6 +207,7 @@ impl Disseminator {
         // Recent changes are sent to any peer whose table differs. This one must not be, until it is repeated: a copy
         // that overtook the tree would make its receiver push the change.
         self.queue.forget_recent(member);
+
         if let Role::Fetching(span) = broadcast.role
             && held.version == latest
         {
@@ -282,12 +287,13 @@ impl Disseminator {
             self.queue.note_recent(member);
         }
 
+        // Under packet loss, more peers get the repeat.
         let is_lossy = !cx.loss.is_low();
         for peer in branches::repeat_peers(cx, is_lossy) {
             self.send_batch(cx, peer, &batch);
         }
 
-        // The peers in other zones depend on the member that has changed.
+        // The receivers in other zones are chosen per change, because they exclude the zone of the changed member.
         let mut remote = BTreeMap::<_, Vec<_>>::new();
         for (member, span) in batch {
             for peer in branches::remote_repeat_peers(cx, member, is_lossy).unwrap_or_default() {
@@ -301,6 +307,7 @@ impl Disseminator {
 
     /// Sends the records of some members, with their spans, in as few datagrams as possible.
     fn send_batch(&mut self, cx: &mut Context, peer: NameHash, batch: &[(NameHash, Span)]) {
+        // A silent node has yielded its name to another process, and must not gossip.
         if cx.is_silent() {
             return;
         }

@@ -24,14 +24,14 @@ pub enum Command<'a> {
         timeout: Duration,
     },
     /// Like [`Leave`](Command::Leave), for a process that will be started again at once. Members keep its
-    /// status and services for twice their pause tolerance, at most a minute, and then resume failure
-    /// detection.
+    /// status and services for a *grace period* of twice their pause tolerance, at most a minute, and then resume
+    /// failure detection.
     AnnounceRestart {
         /// The maximum wait for acks. The announcement is limited to a quarter of the grace period.
         timeout: Duration,
     },
-    /// Like [`Leave`](Command::Leave), but announces nothing, so that members list the node as dead once
-    /// it stops.
+    /// Waits like [`Leave`](Command::Leave) for the local events to be stored, but announces nothing, so that members
+    /// list the node as dead once it stops.
     HandOver {
         /// The maximum wait for the members to store the events.
         timeout: Duration,

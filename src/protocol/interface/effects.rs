@@ -1,5 +1,9 @@
 //! The outputs of the core, in a buffer that the caller owns. The core does no I/O itself. Its caller, the *driver*,
 //! sends the bytes and acts on the events.
+//!
+//! A member's *generation* grows with each restart, and its *incarnation* each time that it refutes a suspicion. An
+//! `Event` is a report to the driver. A *user event* is an application's message to the cluster, and its *origin* is
+//! the member that published it.
 
 mod delivery;
 mod evidence;
@@ -222,9 +226,9 @@ pub enum Event {
     SavedMembersIgnored(Vec<Remembered>),
     /// A join attempt ended.
     Join {
-        /// The address.
+        /// The address that was tried.
         address: SocketAddr,
-        /// The outcome of a join attempt.
+        /// The attempt's outcome.
         outcome: JoinOutcome,
     },
     /// Peers knew a later state of this node, as after a revert to a snapshot. It publishes again the

@@ -28,7 +28,7 @@ pub struct SavedState {
     /// The most recent retained events, in sequence order.
     #[doc(hidden)]
     pub events: Vec<Arc<UserEvent>>,
-    /// The high-water mark of each origin.
+    /// For each origin, the last event up to which none needs to be received again.
     #[doc(hidden)]
     pub marks: Vec<EventMark>,
     /// The events that were reported as lost or rejected.
@@ -47,7 +47,8 @@ pub struct SavedState {
 }
 
 impl SavedState {
-    /// The same state once the node has been stopped for `downtime`.
+    /// The same state once the node has been stopped for `downtime`. The wall-clock ages and the last view are not
+    /// adjusted.
     #[must_use]
     pub fn after(mut self, downtime: Duration) -> Self {
         let silences = self.members.iter_mut().map(|member| &mut member.silence);
@@ -197,7 +198,8 @@ pub enum PeerRole {
     Awaited,
     /// Its node id was active under another name.
     Renamed,
-    /// It was forgotten during what may have been a partition. It is contacted but never listed.
+    /// It was forgotten during what may have been a partition. It is contacted, so that the two sides can meet again,
+    /// but never listed.
     Forgotten(LastSeen),
     /// It is ephemeral, and is forgotten after this silence.
     Ephemeral(Duration),

@@ -44,11 +44,13 @@ impl Identity {
             node_id: self.node_id,
             version: 0,
             address: self.address,
+            // Some tag keys have another form on the wire.
             tags: crate::member::metadata::tags::escape(&self.tags).into(),
             services: self.services.clone(),
             wire: WireRange::CURRENT,
             maintenance: None,
         };
+        // The outputs of health checks, if there are any, get only the room that the tags leave.
         metadata.refit_services(&mut crate::member::Compression::default());
         metadata.check()?;
         let record = Record {
@@ -58,6 +60,7 @@ impl Identity {
         };
         Ok(RecordUpdate {
             record: record.into(),
+            // This is the heartbeat counter, in which 0 means that no heartbeat is known.
             version: Version(1),
             age: Age(0),
             window_left: Duration::ZERO,

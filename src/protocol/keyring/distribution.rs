@@ -1,4 +1,8 @@
 //! Changes the keyring and spreads it.
+//!
+//! Some pings and acks carry a checksum of the keyring. A node that gets an ack with another checksum sends its keyring
+//! to that member, which merges it, and replies with the result if the two still differ. A *poll* asks every member
+//! which keys it holds.
 
 use std::sync::Arc;
 
@@ -22,7 +26,7 @@ impl KeyManager {
         self.set(Arc::clone(ring));
     }
 
-    /// Applies an operator's change, if there is a keyring. Returns whether it had an effect.
+    /// Applies an operator's change, and returns whether it had an effect. Returns `None` if encryption is off.
     pub fn change(
         &mut self,
         cx: &mut Context,
@@ -80,7 +84,7 @@ impl KeyManager {
         Some(extension)
     }
 
-    /// Makes the ack carry a checksum if the ping did.
+    /// Makes the ack carry a checksum if the ping did, because only the receiver of an ack compares them.
     pub fn on_ping(&mut self, gossip: &Gossip) {
         self.echo = gossip
             .extensions
@@ -88,7 +92,7 @@ impl KeyManager {
             .any(|extension| extension.as_keys().is_some());
     }
 
-    /// Sends the keyring to a member whose checksum differs. The member replies with its own.
+    /// Sends the keyring to a member whose checksum differs.
     pub fn on_ack(&self, cx: &mut Context, member: NameHash, gossip: &Gossip) {
         let incoming = gossip.extensions.iter().find_map(Extension::as_keys);
         if incoming.is_some_and(|sum| sum != self.sum()) && cx.table.is_active(member) {
@@ -104,6 +108,7 @@ impl KeyManager {
             return;
         }
         cx.observe_sender(&incoming.sender);
+
         // The reply may be larger than the request, so a forged request could use it for amplification. It goes only to
         // a member that has recently answered at its address.
         if incoming.ring.sum() != self.sum() && cx.answered_recently(sender) {

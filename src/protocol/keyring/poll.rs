@@ -36,12 +36,13 @@ impl KeyManager {
     /// Runs the next round of the poll, or ends it.
     pub fn on_timer(&mut self, cx: &mut Context) {
         let table = &cx.table;
-        self.retain_asked(|member| table.is_active(member));
+        self.stop_waiting_for_inactive(|member| table.is_active(member));
         if self.end_poll(cx) {
             return;
         }
         for member in self.next_round() {
-            self.send_ring(cx, member, true);
+            let asks_for_key_ids = true;
+            self.send_ring(cx, member, asks_for_key_ids);
         }
         if self.is_polling() {
             cx.timers.set(Timer::Keys, cx.now, ROUND);
@@ -55,22 +56,26 @@ impl KeyManager {
             return false;
         };
         cx.timers.cancel(Timer::Keys);
+
         let own = KeysHeld {
             keys: ring.keys().map(|key| key.id()).collect(),
             primary: ring.primary_id(),
         };
         let named = |member: NameHash| Some(cx.table.get(member)?.record.name.clone());
+
         // An awaited member may have joined meanwhile. If the poll has restarted since, it has asked that member like
         // any other, and must not list it twice.
         let mut awaited = std::mem::take(&mut self.awaited);
         awaited
             .retain(|name| !answers.contains_key(&name.hash()) && !silent.contains(&name.hash()));
+
         let mut held: Vec<(NodeName, KeysHeld)> = answers
             .into_iter()
             .chain([(cx.local.hash, own)])
             .filter_map(|(member, keys)| Some((named(member)?, keys)))
             .collect();
         held.sort_by(|(a, _), (b, _)| a.cmp(b));
+
         let mut silent: Vec<NodeName> = silent.into_iter().filter_map(named).collect();
         silent.append(&mut awaited);
         silent.sort();

@@ -1,4 +1,6 @@
-//! Changes the advertised address within one generation.
+//! Changes the advertised address without a restart, and so within one generation.
+//!
+//! The address is part of this node's metadata, so a change is a new version of that metadata.
 
 use std::net::SocketAddr;
 
@@ -40,12 +42,13 @@ impl OwnAddress {
 
         let mut metadata = (**current).clone();
         metadata.address = address;
+        // A maintenance window, if any, keeps its remaining time.
         let window_left = cx.window_left(cx.local.hash);
         self.version = metadata::replace_local(cx, gossip, metadata, window_left, Pace::Immediate)?;
         Ok(MetadataOutcome::Changed)
     }
 
-    /// Whether this node has changed its address and still claims its name.
+    /// Whether this node has changed its address, and has not yielded its name to another process.
     pub(super) fn has_moved(&self, cx: &Context) -> bool {
         self.version > 0 && !cx.is_silent()
     }
@@ -83,12 +86,13 @@ pub(super) fn announce_address(cx: &mut Context, seeds: &Seeds) {
     }
 }
 
-/// Sends the local record over TCP as an anti-entropy delta.
+/// Sends the local record over TCP, as the `Delta` message with which two members otherwise repair their tables.
 pub(super) fn push_own_record(cx: &mut Context, to: SocketAddr) {
     let Some(own) = cx.table.get(cx.local.hash) else {
         return;
     };
 
+    // Nothing is requested and the answer is ignored, so the request id and the salt do not matter.
     let delta = Message::Delta(Delta {
         sender: cx.sender(),
         ask: Ask(0),

@@ -2,6 +2,9 @@
 //!
 //! If the table lists another process under a joiner's name, that *holder* is probed first. The joiner is refused if
 //! the holder answers, and admitted if it stays silent. Joiners beyond the rate limit are redirected to other members.
+//!
+//! A process is identified by its *node id*, which is kept in the data directory, and its *generation*, which grows
+//! with each restart.
 
 use std::time::Duration;
 
@@ -50,7 +53,8 @@ impl Admission {
 pub struct Admissions {
     pending: SortedMap<StreamId, Admission>,
     budget: TokenBucket,
-    /// Whether this node has received its own join request and not yet the answer.
+    /// Whether this node has refused its own join request, and has not yet received that refusal as the joiner. The
+    /// refusal then means that a join address leads back here, and not that the name is taken.
     has_received_own_join: bool,
 }
 
@@ -141,8 +145,8 @@ impl Admissions {
             return;
         }
 
-        // The joiner has asked to be told before a probe delays the answer. It then repeats its request without this
-        // extension.
+        // With this extension, the joiner asks to be told before a probe delays the answer. Once told, it repeats its
+        // request without the extension, and only that request starts the probe.
         if request.extensions.has(Extension::NAME_CHECK) {
             return announce_name_check(cx, stream);
         }
@@ -152,7 +156,8 @@ impl Admissions {
             return;
         }
 
-        // The old host of a member that has moved is usually silent, and must not delay it for long.
+        // A later run of the same node has probably moved. Its old host is usually silent, and must not delay it for
+        // long. Any other joiner waits for as long as the holder may be merely paused.
         let timeout = if is_later_run(cx, joiner) {
             cx.config.probe_period
         } else {
@@ -167,7 +172,8 @@ impl Admissions {
         ping_holder(cx, piggyback, prober, stream, member);
     }
 
-    /// Shortens the wait to one ack timeout, because nothing listens at the holder's address.
+    /// Shortens the wait, because the holder's address has refused the TCP connection. The UDP ping still gets one ack
+    /// timeout, after which the timer finds `until` passed and admits the joiner.
     pub fn on_holder_refused(&mut self, cx: &mut Context, stream: StreamId) {
         if let Some(admission) = self.pending.get_mut(&stream) {
             admission.until = cx.now;
@@ -249,7 +255,8 @@ pub fn redirect_joiner(cx: &mut Context, stream: StreamId, joiner: NameHash) {
     cx.answer_busy(stream, others);
 }
 
-/// Redirects a joiner to this node itself, which tells it that the coming delay is not a frozen seed.
+/// Tells a joiner that its name must be probed, so that it does not take the coming delay for a frozen seed. The
+/// message is a redirect to this node itself, which makes the joiner repeat its request.
 fn announce_name_check(cx: &mut Context, stream: StreamId) {
     let busy = Busy {
         others: Vec::from_iter(cx.address_of(cx.local.hash)).into(),

@@ -1,9 +1,12 @@
 //! Answers *claims*: the records that other members have under this node's name.
 //!
 //! A claim may accuse this process, describe an earlier or a later run, or reveal another process with the same name.
+//! Claims are ordered as in the table, so one that is greater than this node's own would replace it everywhere.
+//! A `process()` is the pair of generation and node id.
 //!
-//! Such a process is a *rival*, and the loser of the two *yields* the name: it stops gossiping until it is admitted
-//! again. A *copy* is a rival that also has this node's id, because it started from a copy of the data directory.
+//! Another process with this name is a *rival*, and the loser of the two *yields* the name: it stops gossiping until it
+//! is admitted again. A *copy* is a rival that also has this node's id, because it started from a copy of the data
+//! directory.
 //!
 //! This module has no state. It decides between a refutation, a new [`generation`](super::generation) and a
 //! [`conflict`](super::conflict), and makes a node that yields its name join again.
@@ -69,12 +72,14 @@ impl Lifecycle {
             }
             // A higher-ranking process runs at another address.
             Claimant::Winner => self.on_rival(cx, prober, membership, claim, NameGoesTo::Rival),
-            // A losing copy shares this process's status, so an accusation against either is refuted.
+            // A losing copy has the same generation and node id, so an accusation against it applies to this process
+            // too, and is refuted alike.
             claimant @ (Claimant::ThisProcess | Claimant::LosingCopy) => {
                 if claimant == Claimant::LosingCopy && cx.run_state != RunState::Joining {
                     self.on_rival(cx, prober, membership, claim, NameGoesTo::ThisNode);
                 }
 
+                // A refutation cannot outrank a tombstone, and a node that has yielded or is leaving refutes nothing.
                 let may_answer = matches!(cx.run_state, RunState::Ready | RunState::Joining);
                 if claimed > own && !claimed.forgotten && may_answer {
                     membership.on_accusation(cx, &mut piggyback.gossip, claimed);
@@ -105,7 +110,7 @@ impl Lifecycle {
             Update::Record(_) | Update::Status(_) | Update::Announced(_) => None,
         });
 
-        // A rival's ping carries its record. Without a valid one, the ping is dropped.
+        // A rival's ping carries its record. Without a valid one, the ping counts as handled and changes nothing.
         let Some(incoming) = under_own_name else {
             return true;
         };

@@ -14,8 +14,8 @@
 //!   addresses do not answer, it is alone again.
 //! - It has restarted and reached any member, and its missing peers are ephemeral members whose retention has
 //!   passed since that start.
-//! - It has restarted and met a former peer, and the missing peers do not outnumber the members, or have done so for
-//!   three minutes.
+//! - It has restarted and met a former peer, and the missing peers do not outnumber the members. If they do, the view
+//!   becomes whole after three minutes.
 //! - It had only one peer, and has lost it.
 //! - It has been in contact with a new member for 30 s. The two then count as one side of a partition.
 //!
@@ -31,7 +31,9 @@
 //!
 //! # When it is decided
 //!
-//! The view is decided after every command, and the simulator's swarm checks it throughout a run.
+//! The view is decided after every command, and the simulator's randomized tests check it throughout a run.
+//!
+//! # Partial restarts
 //!
 //! Hosts that restart without the rest of their cluster have these views. Each restart begins their wait again.
 //!
@@ -112,6 +114,7 @@ impl Views {
         if cx.run_state != RunState::Leaving {
             self.for_lookups = view;
         }
+        // A node that is still joining holds back its user events, unless it is alone.
         events.set_alone(view == ClusterView::Alone);
 
         let previous = std::mem::replace(&mut self.current, view);
@@ -132,6 +135,7 @@ impl Views {
     }
 }
 
+/// The view of a node that is not an outsider.
 fn member_view(membership: &Membership, rejoin: &Rejoin) -> ClusterView {
     if rejoin.search.is_overdue() {
         ClusterView::Alone

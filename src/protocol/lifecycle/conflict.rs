@@ -3,13 +3,13 @@
 //! Each calls the other its *rival*. The process with the lower (generation, node id) yields the name and becomes
 //! [`RunState::Silent`]: it stops probing and gossiping and is not ready. If both are equal, as after copying a data
 //! directory, the one whose metadata loses the merge yields. It notifies its rival, so that both report the
-//! conflict, and asks a member to admit it again. That succeeds at once if the rival does not answer, as when the
-//! rival was a later run on a host that has since been reverted to a snapshot.
+//! conflict, and asks a member to admit it again. That member probes the rival, and admits the node if there is no
+//! answer. For example, a host that is reverted to a snapshot loses to its own later run, which no longer exists.
 //!
 //! A *copy* is a process that was started from a copy of another's data directory, and so has its node id. To members
 //! it looks as if the original had restarted at another address, so they would admit it after probing the original only
 //! briefly. A refused copy therefore pings the original itself, and asks for admission again only after a silence that
-//! no pause or restart explains.
+//! no pause or restart explains. In the code, each of the two calls the other one the copy.
 //!
 //! If the winning agent stops, the silent one takes over within a minute, or at once if you restart it or run `rumord
 //! join` on it. If the silent agent stops, the warning clears after three minutes.
@@ -86,7 +86,8 @@ pub struct Conflict {
 }
 
 impl Conflict {
-    /// Another process known to run under this node's name.
+    /// Another process known to run under this node's name. A winner is shown until this node is admitted again, and
+    /// a loser only while it keeps in touch.
     pub fn rival(&self, cx: &Context) -> Option<Rival> {
         let is_recent = cx.now.since(self.last_seen_at) < SHOWN_FOR;
         self.rival.filter(|rival| rival.prevails || is_recent)
@@ -154,7 +155,8 @@ impl Conflict {
 
         let tolerance = cx.config.pause_tolerance;
 
-        // The copy may be restarting or paused, and must then stay silent for as long as a death takes.
+        // The copy's silence may begin with a restart or a pause, so the longer of the two is allowed for. One more
+        // pause tolerance follows, which is as long as it takes to declare a member dead.
         self.rejoin_at = cx.now + cx.restart_grace().max(tolerance) + tolerance;
         Some(self.rejoin_at)
     }
@@ -195,6 +197,7 @@ impl Conflict {
             return;
         };
         let own_address = cx.address_of(cx.local.hash);
+        // A rival at this node's own address cannot be running, and the ping would only come back here.
         let Some(to) = rival.address.filter(|&to| Some(to) != own_address) else {
             return;
         };
@@ -238,7 +241,7 @@ impl Conflict {
         is_from_rival
     }
 
-    /// Clears the conflict after admission.
+    /// Clears the conflict after admission. A node that had yielded continues like any joiner.
     pub(super) fn end(&mut self, cx: &mut Context) {
         *self = Conflict::default();
         if cx.is_silent() {
@@ -265,7 +268,8 @@ pub(super) fn rank(cx: &Context, address: &OwnAddress, incoming: &Record) -> Cla
         return Claimant::ThisProcess;
     }
 
-    // Only the address tells a copy from this process, because both have the same identity.
+    // Only the address tells a copy from this process, because both have the same identity. The greater metadata wins,
+    // as it does when members merge the two records.
     match (own.current_metadata(), incoming.current_metadata()) {
         (Some(own), Some(incoming)) if incoming.address != own.address => {
             if incoming.cmp(own).is_gt() {

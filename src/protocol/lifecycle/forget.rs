@@ -35,12 +35,12 @@ pub const REMOVALS_MAX: usize = 4096;
 /// The maximum number of those whose member is being probed. This bounds the traffic, because those probes bypass the
 /// probe budget.
 pub const LIVENESS_CHECKS_MAX: usize = 64;
-/// The time that the member gets to answer, in addition to the pause tolerance.
+/// The time that the member gets to answer, in addition to the pause tolerance, for which it may be merely stalled.
 const ANSWER_MARGIN: Duration = Duration::from_secs(1);
 /// The interval between liveness probes. A check thus makes about a dozen attempts, so that packet loss does not remove
 /// a running member.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
-/// The number of relays for each liveness probe.
+/// The number of relays for each liveness probe: members that ping the target on this node's behalf.
 const PROBE_RELAYS: usize = 3;
 /// The time for which an answer blocks another liveness check.
 const ANSWER_VALID_FOR: Duration = Duration::from_secs(60);
@@ -59,7 +59,7 @@ enum Stage {
         since: Instant,
         until: Instant,
     },
-    /// The member answered, so it stays or will come back.
+    /// The member answered. It stays, or after a forced removal comes back with a new generation.
     Answered { generation: Generation, at: Instant },
     /// The tombstone is sent to each member until it acknowledges.
     Confirming {
@@ -103,7 +103,7 @@ pub enum Forgetting {
         /// The time that it has left to answer.
         left: Duration,
     },
-    /// The member answered, so it stays or will come back.
+    /// The member answered. It stays, or after a forced removal comes back with a new generation.
     Refused {
         /// The time since its answer.
         ago: Duration,
@@ -246,7 +246,8 @@ impl Removals {
         true
     }
 
-    /// Ends the removal of `member`, which answered a probe sent at `asked_at`.
+    /// Ends the removal of `member`, which answered a probe sent at `asked_at`. A forced removal does not wait for the
+    /// answer, so its tombstone may be spreading already.
     pub fn on_alive(&mut self, cx: &mut Context, member: NameHash, asked_at: Instant) {
         let Some(
             &(Stage::Probing {
@@ -462,6 +463,7 @@ impl Remover<'_> {
             },
         );
 
+        // The check pings once over TCP, and repeatedly over UDP. `Exempt` probes bypass the probe budget.
         self.prober
             .ping_over_tcp(cx, self.piggyback, member, Priority::Exempt);
         self.probe_liveness(cx, member, timeout);
@@ -472,6 +474,7 @@ impl Remover<'_> {
         if cx.table.is_active(member) {
             probe_directly_and_indirectly(cx, self.piggyback, self.prober, member);
         } else {
+            // A stored peer is not in the table, so only the cache has its address.
             self.rejoin.cache.ping(cx, self.prober, self.seeds, member);
         }
 
@@ -495,8 +498,8 @@ impl Remover<'_> {
         if punctuality == Punctuality::Late {
             *until = (*until).max(now + ANSWER_MARGIN);
         }
-        // This node has heard from nobody since the check began, so it may be the one that is cut off. If it
-        // has other members, it waits until one of them answers.
+        // This node has heard from nobody since the check began, so it may be the one that is cut off. If it has
+        // more than one peer, it waits until any of them answers. With only one, there is nobody else to hear from.
         if self.membership.last_contact() < *since && cx.table.active().len() > 1 {
             *until = (*until).max(now + ANSWER_MARGIN);
         }
@@ -525,7 +528,7 @@ impl Remover<'_> {
     /// Creates the tombstone and starts confirming its delivery.
     fn spread_forgotten(&mut self, cx: &mut Context, member: NameHash) {
         let stored = self.rejoin.stored_record(cx, member);
-        // Cache the member's address if it may only be across a partition.
+        // The member may only be across a partition. Its address is then kept, so that the two sides can meet again.
         self.rejoin.cache.before_forgetting(cx, member);
         self.membership.declare_forgotten(
             cx,

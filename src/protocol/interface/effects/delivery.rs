@@ -1,4 +1,7 @@
 //! Reports on the delivery of at-least-once events.
+//!
+//! The member that publishes an event is its *origin*. It numbers its events within a *generation*, which grows with
+//! each restart.
 
 use std::fmt;
 
@@ -9,7 +12,8 @@ use crate::member::{EventRef, Generation, NodeName};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Renumbering {
-    /// The first identity that is replaced, along with all later ones of its generation. No event need have it.
+    /// The identity from which on the events of its generation are renumbered. It is only a bound, so there may be no
+    /// such event.
     pub first: EventRef,
     /// The generation in which they are numbered from 1. The node continues in the next one.
     pub to: Generation,
@@ -20,6 +24,8 @@ impl Renumbering {
     #[must_use]
     pub fn apply(&self, event: &EventRef) -> Option<EventRef> {
         let offset = event.sequence.checked_sub(self.first.sequence)?;
+
+        // The event belongs to the same series as `first` if the two differ only in their sequence numbers.
         let in_this_series = EventRef {
             sequence: event.sequence,
             ..self.first

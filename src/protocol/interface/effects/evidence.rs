@@ -4,6 +4,9 @@
 //! probability that a running member would be so silent. A *relay* pings the member on this node's behalf, and becomes
 //! a *witness* if it reports with a *nack* that it got no answer either. A *case* is one suspicion.
 //!
+//! The *pause tolerance* is the time for which a suspect may be merely paused. It is declared dead only on evidence
+//! that is collected after that time, the *late* phi. A *local stall* is a time in which this node itself did not run.
+//!
 //! Times are relative (`ago`), because evidence outlives the process whose clock measured it.
 
 use std::borrow::Cow;
@@ -159,7 +162,7 @@ labels! {
 /// A finished probe.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ProbeReport {
-    /// The route of a probe.
+    /// The route that it took.
     pub way: ProbeWay,
     /// The sender of the ping: this node or the relay. `None` if the relay is no longer listed.
     pub observer: Option<NodeName>,
@@ -167,7 +170,7 @@ pub struct ProbeReport {
     pub asked_by: Option<NodeName>,
     /// The time since the probe was sent.
     pub ago: Duration,
-    /// The outcome of a probe.
+    /// Its outcome.
     pub outcome: ProbeOutcome,
     /// The round-trip time, if there was a reply.
     pub round_trip: Option<Duration>,
@@ -224,7 +227,8 @@ pub struct CaseReport {
     pub witness_count: usize,
     /// The relays that contributed most, by descending phi.
     pub witnesses: Vec<WitnessReport>,
-    /// The number of members with recent two-way contact, capped at three.
+    /// The number of members with recent two-way contact. It limits the witnesses that a verdict needs, and is capped
+    /// at three, the most that any verdict needs.
     pub reachable: usize,
     /// The cluster size, including this node and the suspect.
     pub cluster: usize,
@@ -337,7 +341,7 @@ pub struct OwnReport {
     pub miss_rate: f64,
     /// The time since the latest reply from any member, if there ever was one.
     pub contact: Option<Duration>,
-    /// The times and durations of local stalls, oldest first.
+    /// The local stalls, oldest first, each as the time since it and its length.
     pub lateness: Vec<(Duration, Duration)>,
 }
 

@@ -33,6 +33,7 @@ pub(super) struct Unconfirmed {
 struct Receipt {
     /// The member has all unconfirmed tombstones up to this serial number.
     through: u64,
+    /// Whether the latest ping to the member still lacks its ack.
     is_ping_unanswered: bool,
 }
 
@@ -143,6 +144,7 @@ impl Confirmations {
             Some(Update::Record(cx.record_update(entry)))
         });
         let payload = gossip::fitting_gossip(cx, updates);
+        // The ack will confirm the tombstones up to the last one that has fitted.
         let Some(last) = missing[..payload.updates.len()].last() else {
             return;
         };
