@@ -47,11 +47,12 @@ pub use reachability::{Reach, ReachCause, UnreachedPair};
 #[derive(Clone, Debug)]
 pub struct Disseminator {
     queue: UpdateQueue,
+    /// Limits the rate of pushes.
     push_budget: TokenBucket,
     pacer: Pacer,
     coalescer: Coalescer,
     tree: Tree,
-    /// The ring position at which the next message continues to pick heartbeats.
+    /// Messages carry the heartbeats of a few members in turn, in the order of their name hashes. The next starts here.
     heartbeat_cursor: NameHash,
     /// The members known to hold the same table as this node.
     holders: HolderSet,
@@ -77,15 +78,17 @@ impl Disseminator {
 
     /// Drops all queued updates.
     pub fn reset(&mut self, cx: &mut Context) {
+        // This also ends the withholding of a burst of local metadata changes: peers get the current version again.
         cx.released = None;
         self.coalescer = Coalescer::new();
         self.tree = Tree::new(cx);
         self.queue = UpdateQueue::new(cx.config.spreading);
     }
 
-    /// Queues the current state of `member`, to be pushed soon.
+    /// Queues the current state of `member`, to be pushed soon. `form` says how much of that state to send.
     pub fn publish(&mut self, cx: &Context, member: NameHash, form: Form, urgency: Urgency) {
         let due = match urgency {
+            // Many members can fail at once, so the pacer may hold such news back to batch it.
             Urgency::Verdict | Urgency::Suspicion => self.pacer.schedule_verdict(cx),
             _ => cx.now + cx.config.push_delay,
         };

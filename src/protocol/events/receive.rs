@@ -54,13 +54,14 @@ pub fn is_plausible(cx: &Context, series: Series) -> bool {
     entry.is_some_and(|entry| entry.listed && series.generation <= entry.record.claim.generation)
 }
 
-/// Whether a peer may retain events of `series`, whose origin need not be in the table.
+/// Whether a peer may retain events of `series`. If the origin is dead, has left or is unknown, the table may lack its
+/// last generations. Any generation then passes that, as a Unix time, is not too far in the future.
 pub fn may_exist(cx: &Context, series: Series) -> bool {
     is_plausible(cx, series)
         || (is_absent(cx, series.origin) && !cx.wall.is_ahead(cx.now, series.generation))
 }
 
-/// Whether `series` is the one that this node is publishing.
+/// Whether `series` is the one that this node is publishing, rather than one of its earlier runs or another member's.
 pub fn is_local(cx: &Context, series: Series) -> bool {
     series == Series::new(cx.local.hash, cx.local.generation)
 }
@@ -74,11 +75,12 @@ impl UserEvents {
 
         // A *reverted* origin runs from a snapshot of its memory, and reuses sequence numbers; see `revert`.
         let reverted = self.find_reverted(cx, events, ages);
-        // A reverted origin's retry gets no answer. This node has the events of the discarded run,
-        // and the origin would take their acknowledgement for that of its new events.
+        // A reverted origin's retry, which asks for acks, gets no answer. This node has the events that the origin
+        // sent under those numbers before the revert, and the origin would take their ack for that of its new events.
         if reverted.is_some() && !events.asked.is_empty() {
             return;
         }
+        // The ages come before the events, so that a new member skips those from before its first start.
         if let Some(ages) = ages {
             self.apply_ages(cx, events.sender.member, ages);
         }
@@ -94,14 +96,16 @@ impl UserEvents {
             }
         }
 
+        // This node withholds its acks until the origin has confirmed the events that it reports as lost.
         if !events.asked.is_empty() {
             self.send_gap_report(cx, events.sender.member);
             self.answer_ack_requests(cx);
         }
     }
 
-    /// Whether a dead member has sent its own next events. An agent behind NAT stays dead but can still
-    /// publish, as long as nothing has to be fetched from it.
+    /// Whether a dead member has sent only its own next events, whole and without asking for acks. An agent behind
+    /// NAT can send but cannot be reached, so it stays dead. It can still publish, as long as nothing has to be
+    /// fetched from it or sent to it.
     fn is_in_order_from_dead_origin(&self, cx: &Context, events: &Events) -> bool {
         let sender = &events.sender;
         let is_dead =
@@ -165,6 +169,7 @@ impl UserEvents {
     /// Schedules the fetch of an announced event, and remembers the route for forwarding it.
     fn on_announcement(&mut self, cx: &mut Context, event: &EventRef, route: Route) {
         let delay = cx.config.event_link;
+        // No route is needed if nothing will be fetched, or if the event is not to be forwarded (`HOP_LAST`).
         if !self.want(cx, event, route.sender, delay) || route.hop == HOP_LAST {
             return;
         }
@@ -239,9 +244,11 @@ impl UserEvents {
 
         let offered = self.offer(cx, event, &reference);
         match &offered {
+            // The event was buffered, because earlier ones are missing.
             Offered::New(ready) if ready.is_empty() => {
                 self.on_undelivered(cx, &reference, sender, EventCount::Held);
             }
+            // A delivery stops the timeouts after which this origin's missing events would be given up.
             Offered::New(_) if is_at_least_once => self.gaps.note_progress(Series::of(&reference)),
             Offered::New(_) => {}
             Offered::Duplicate => cx.stats.events.add(EventCount::Duplicate, 1),
@@ -254,6 +261,7 @@ impl UserEvents {
             return false;
         };
         if is_at_least_once {
+            // This keeps the event on offer to peers even after its origin has gone from the table.
             self.retain_origin(cx, &event.origin);
         } else if !fits_datagram(cx, event) {
             // This node will only announce the event, so its peers must be able to fetch it.
@@ -299,9 +307,11 @@ impl UserEvents {
         } else if self.is_obsolete(cx, series) {
             Offered::Obsolete
         } else if self.is_overtaken(cx, series) {
+            // A later series of the origin has started, so this event can no longer be delivered in order.
             self.sequencer.note_late(reference);
             Offered::Late
         } else if self.write_window.as_ref().is_some_and(WriteWindow::is_full) {
+            // Too many delivered events have yet to be written to disk. This one is fetched later.
             situation::note("write-window-is-full");
             Offered::Refused
         } else {

@@ -23,10 +23,12 @@ impl UserEvents {
         events: &[Arc<UserEvent>],
         marks: &[EventMark],
     ) {
+        // A member that has run before must fetch what it has missed. Only a new one skips the events before its join.
         self.has_joined = true;
         for EventMark { upto } in marks {
-            // Release 0.3.0 stored a mark with sequence number 0 for each origin that a new member knew.
-            // It is no head: it says that no event of a later generation may be skipped.
+            // Release 0.3.0 stored a mark with sequence number 0 for each origin that a new member knew. It is no
+            // head. It says that the origin's later generations began after this member joined, so the member must
+            // not skip their events as older than itself.
             if upto.sequence == 0 && upto.delivery == Delivery::AtLeastOnce {
                 let owed_after = &mut self.first_starts.owed_after;
                 owed_after.entry(upto.origin).or_insert(upto.generation);
@@ -57,11 +59,12 @@ impl UserEvents {
             || self.pending_acks.generations().count() < GENERATIONS_MAX;
         if event.origin == cx.local.hash && event.delivery == Delivery::AtLeastOnce && has_room {
             self.pending_acks.restore(event.generation, event.sequence);
+            // This makes `review_owed` schedule the retries.
             self.acks_revision += 1;
         }
     }
 
-    /// Restores the ages of the events of earlier runs.
+    /// Restores how old the events of earlier runs are. Call this after restoring the heads: later events get no age.
     pub fn restore_ages(&mut self, cx: &Context, ages: &[(EventRef, Duration)]) {
         for (event, age) in ages {
             if event.delivery == Delivery::AtLeastOnce && self.sequencer.has(event) {
@@ -70,7 +73,8 @@ impl UserEvents {
         }
     }
 
-    /// Enables flow control and reads from the store, and restores the gaps of earlier runs.
+    /// Records that the caller has a store, and restores the gaps of earlier runs. From now on, the write window limits
+    /// the events that wait for the disk, and peers can fetch events that have left the cache.
     pub fn attach_store(&mut self, gaps: &[EventRange]) {
         self.write_window.get_or_insert_default();
         for gap in gaps {

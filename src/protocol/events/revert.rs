@@ -18,12 +18,12 @@
 //!   events could never get them unless the origin moves past that generation. The same happens to
 //!   an origin that has lost its data directory and whose clock was set back.
 //!
-//! The origin then takes a new generation, and publishes again the events that no member has stored.
-//! They form a series of their own in the generation before the new one, so the caller numbers the
-//! new generation from 1 as usual.
+//! The origin then *renumbers* the events that no member has stored: it publishes them again as a new series. For that
+//! it takes two new generations. The lower one is *reserved* for the renumbered events. The node runs in the higher
+//! one, so the application, which numbers new events itself, starts there from 1 as usual.
 //!
-//! The events of the discarded run return to the origin's own log, but out of order. A member that has restarted may
-//! receive the origin's older events late.
+//! Two exceptions to the order of delivery remain. The origin gets the events of its discarded run back from its peers
+//! and logs them after its newer ones. A member that has restarted may receive the origin's older events late.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -52,13 +52,14 @@ pub type Sample = (EventRef, u64);
 pub struct Reverts {
     /// The first event that may have reused a number, from detection until the next generation.
     first_reused: Option<EventRef>,
-    /// The latest run of this name that is known only by its events.
+    /// The highest generation in which another process with this node's name has published, as peers' heads show.
     other_run: Option<Generation>,
+    /// The mappings from old numbers to new ones, oldest first.
     renumberings: Vec<Renumbering>,
 }
 
 impl Reverts {
-    /// The current identity of a local `event`.
+    /// The identity of a local `event` after all renumberings.
     pub fn resolve(&self, event: &EventRef) -> EventRef {
         self.renumberings.iter().fold(*event, |event, renumbering| {
             renumbering.apply(&event).unwrap_or(event)
@@ -142,6 +143,7 @@ impl UserEvents {
     ) -> EventSamples {
         let series = Series::new(cx.local.hash, cx.local.generation);
         let acked = self.pending_acks.acked_by_any(series.generation);
+        // Only the at-least-once events of the series that this node is publishing count.
         let own_sequence =
             |event: EventRef| (event == series.event(event.sequence)).then_some(event.sequence);
         let mentioned: BTreeSet<u64> = mentioned.filter_map(own_sequence).collect();
@@ -264,7 +266,8 @@ impl UserEvents {
     }
 
     /// Records that this node was reverted, and fixes the first event to renumber. Acknowledgements
-    /// that arrive later may be for the discarded run's events, so they cannot move it forward.
+    /// that arrive later may be for the discarded run's events, so they cannot move it forward. `reused` is a
+    /// sequence number that was seen on two different events, if any.
     pub fn note_revert(&mut self, cx: &Context, reused: Option<u64>) {
         let series = Series::new(cx.local.hash, cx.local.generation);
         // A node that is still joining, and has published nothing in this generation, has no events
@@ -287,13 +290,14 @@ impl UserEvents {
 
     /// The generation that this node must exceed so that members accept its events, if any.
     pub fn generation_to_pass(&self, cx: &Context) -> Option<Generation> {
+        // Another run matters only if it is not below this one, and not so far in the future that none can pass it.
         let is_in_the_way =
             |&other: &Generation| other >= cx.local.generation && !cx.wall.is_ahead(cx.now, other);
         let other = self.reverts.other_run.filter(is_in_the_way);
         other.or(self.is_reverted().then_some(cx.local.generation))
     }
 
-    /// Whether this node must take a new generation, and reserve the one before it.
+    /// Whether this node has detected a revert and has yet to renumber its events.
     pub fn is_reverted(&self) -> bool {
         self.reverts.first_reused.is_some()
     }

@@ -11,10 +11,10 @@ use crate::protocol::context::Context;
 use crate::protocol::interface::effects::{Event, EventStall};
 use crate::time::Instant;
 
-/// The time without progress after which a transfer is stalled, in pause tolerances. A member that
-/// has failed or is restarting has been noticed by then.
+/// The time without progress after which a transfer is stalled, in multiples of `pause_tolerance`, the longest pause
+/// that the failure detector forgives. A member that has failed or is restarting has been noticed by then.
 const STALLED_TOLERANCES: u32 = 3;
-/// The time after its last failure at which a fetch counts as abandoned.
+/// An origin's failures are forgotten this long after the last one, as this node has evidently stopped trying.
 const ABANDONED: Duration = Duration::from_secs(30);
 
 /// The failing fetches, and the latest report.
@@ -54,7 +54,7 @@ impl UserEvents {
             .failures
             .retain(|_, failures| cx.now.since(failures.latest) < ABANDONED);
 
-        // Members that are alive, but have left this node's retries unanswered.
+        // Members that are alive, but leave unanswered the retries in which this node asks them to acknowledge events.
         let deliveries = self
             .pending_acks
             .waiting_since()
@@ -65,14 +65,15 @@ impl UserEvents {
             })
             .filter_map(|(member, _)| cx.name_of(member).map(EventStall::Delivery));
 
-        // Origins whose events this node keeps failing to fetch.
+        // Origins, the members that published events, whose events this node keeps failing to fetch from any peer.
         let fetches = self
             .stalls
             .failures
             .iter()
             .filter(|(_, failures)| failures.latest.since(failures.first) >= timeout)
             .filter_map(|(&origin, _)| {
-                // A departed origin's name arrives with its first event. Until then its hash stands in.
+                // An origin that has gone from the table is known by name only from its events. Until the first one
+                // arrives, its hash stands in.
                 let name = self.origin_name(cx, origin);
                 name.or_else(|| format!("{origin:?}").parse().ok())
             })

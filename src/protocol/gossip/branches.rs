@@ -15,10 +15,10 @@ use crate::protocol::common::LARGE_CLUSTER;
 use crate::protocol::context::Context;
 use crate::wire::Span;
 
-/// The number of children of a member on each level.
+/// The number of children among which a member divides its span. With zones, it has that many on each level.
 const FANOUT: usize = 8;
-/// The members of a zone that repeat to other zones, by their position in it. At most one in eight does, so
-/// that the cost per member stays low.
+/// The *bridges*: the members of a zone that repeat to other zones, by their position (`rank`) in it. At most one in
+/// eight does, so that the cost per member stays low.
 const BRIDGES: [usize; 4] = [0, 8, 16, 24];
 
 /// The span of the root.
@@ -29,9 +29,11 @@ pub fn everybody(cx: &Context) -> Span {
     }
 }
 
-/// The children for a change of `owner`, with their spans. Returns `None` if `span` refers to zones that
-/// this node does not follow, as when its table lacks the members of other zones.
+/// The children for a change of `owner`, with their spans. Returns `None` if the change travels outside the tree
+/// (`Span::None`), or if `span` refers to zones that this node does not follow, as when its table lacks the members of
+/// other zones.
 pub fn children(cx: &Context, owner: NameHash, span: Span) -> Option<Vec<(NameHash, Span)>> {
+    // The numbers of *neighbours*, the other members of this zone, and of other zones that this node must inform.
     let (neighbours, zones) = match span {
         Span::None => return None,
         Span::Ring(count) => {
@@ -66,17 +68,19 @@ pub fn repeat_peers(cx: &Context, is_lossy: bool) -> Vec<NameHash> {
     }
 }
 
-/// The members of other zones to which this node repeats a change of `owner`. The owner's zone is left out of
-/// the ring, so that each zone gets a repeat over another link than the one that the tree takes.
+/// The members of other zones to which this node repeats a change of `owner`, or `None` unless this node is a bridge.
+/// The owner's zone is left out of the ring of zones, so that each zone gets a repeat over another link than the one
+/// that the tree takes.
 pub fn remote_repeat_peers(cx: &Context, owner: NameHash, is_lossy: bool) -> Option<Vec<NameHash>> {
     let rings = cx.table.zone_rings()?;
     let bridge = BRIDGES.iter().position(|&rank| rank == rings.rank)?;
-    let skipped = rings.position_of(&cx.table.get(owner)?.record);
-    let count = rings.other_zones() - usize::from(skipped.is_some());
+    let owner_zone = rings.position_of(&cx.table.get(owner)?.record);
+    let count = rings.other_zones() - usize::from(owner_zone.is_some());
 
     let peer = |position: usize| {
+        // Each bridge of this zone shifts the position by its own number, so that they reach different zones.
         let position = (position + bridge).checked_rem(count)?;
-        let is_past_owner = skipped.is_some_and(|skipped| skipped <= position);
+        let is_past_owner = owner_zone.is_some_and(|owner_zone| owner_zone <= position);
         let zone = rings.other_zone(position + usize::from(is_past_owner));
         // The receiver changes with each period, to spread the load. Within a period it is the same, so that
         // repeats can share a datagram.
@@ -124,8 +128,8 @@ fn divide(
     children
 }
 
-/// The member that carries the changes of `owner` into `zone`. It differs between owners, which spreads
-/// the work.
+/// The member that carries the changes of `owner` into `zone`. The candidates are the few that follow the owner's name
+/// hash there, so they differ between owners, which spreads the work. If none is reliable, the first is used anyway.
 fn entry_member(cx: &Context, zone: &[NameHash], owner: NameHash) -> Option<NameHash> {
     let (before, after) = zone.split_at(zone.partition_point(|&member| member < owner));
     let mut candidates = after.iter().chain(before).copied().take(FANOUT);
@@ -135,6 +139,7 @@ fn entry_member(cx: &Context, zone: &[NameHash], owner: NameHash) -> Option<Name
         .or(candidates.next())
 }
 
+/// Whether `member` can be trusted to pass a change on: it is not suspect, and has announced no maintenance.
 fn is_reliable(cx: &Context, member: NameHash) -> bool {
     let status = cx.table.get(member).map(|entry| entry.record.claim.status);
     status == Some(Status::Alive) && !cx.in_maintenance(member)

@@ -8,6 +8,9 @@
 //! Pings and acks carry a checksum of the at-least-once heads. If two checksums differ although both
 //! nodes are quiet, the nodes exchange their heads and each fetches what it lacks. A join reply
 //! carries the heads as well.
+//!
+//! `self.repair` decides when a difference starts an exchange. It runs one at a time, backs off while they find
+//! nothing, and also starts one if the checksums keep differing although the nodes are never quiet.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -72,7 +75,8 @@ pub struct JoinHeads {
 }
 
 impl UserEvents {
-    /// The checksums to piggyback, as far as they are needed and fit into `room`.
+    /// The checksums to piggyback on a ping or an ack: that of the listed origins, and that of the departed ones. Each
+    /// is included only if it is needed and fits into `room`, from which its bytes are subtracted.
     pub fn load_events(&mut self, cx: &Context, room: &mut usize) -> [Option<Extension>; 2] {
         let must_answer = std::mem::take(&mut self.owes_checksum);
         if self.sequencer.is_empty() && !must_answer {
@@ -243,7 +247,8 @@ impl UserEvents {
         }
     }
 
-    /// Handles a peer's heads: fetches where the peer is ahead and replies where this node is.
+    /// Handles a peer's heads: fetches where the peer is ahead and, if the message is a request (`asks`), replies
+    /// where this node is.
     pub fn on_event_heads(&mut self, cx: &mut Context, source: RequestSource, heads: &EventHeads) {
         if !accept_sender(cx, &heads.sender) {
             if let RequestSource::Stream(stream) = source {
@@ -310,6 +315,7 @@ impl UserEvents {
         }
         self.head_exchange = None;
         let wanted = self.want_heads(cx, member, &heads.heads);
+        // While the peer has events to fetch, its checksum of departed origins stays open to another comparison.
         if wanted == 0 {
             self.origins.finish_comparison();
         }
@@ -333,6 +339,7 @@ impl UserEvents {
             .filter(|head| head.delivery == Delivery::AtLeastOnce)
         {
             let event = Series::of_head(head).event(head.upto);
+            // A peer that is ahead in this node's own events shows that this host was reverted to a snapshot.
             self.check_own_head(cx, &event);
             if self.want(cx, &event, member, Duration::ZERO) {
                 self.fetches.note_claim(&FetchKey::of(&event), member);
@@ -352,6 +359,7 @@ impl UserEvents {
             .heads(Horizon::Full, |_| true)
             .chain(at_most_once)
             .filter(|head| is_new || self.is_offered(cx, head.origin))
+            // A generation is a Unix time, and members reject one that is too far in the future.
             .filter(|head| !cx.wall.is_ahead(cx.now, head.generation))
             .collect();
         let parts = heads.chunks(EVENT_HEADS_MAX);
@@ -379,7 +387,8 @@ impl UserEvents {
         }
     }
 
-    /// Applies the heads of a complete join reply. A new member starts after them, and a returning
+    /// Applies the heads of a complete join reply from `member`. If this node joins for the first time, it skips the
+    /// events up to them. Otherwise it fetches those events.
     /// one fetches up to them.
     pub fn begin_events(&mut self, cx: &mut Context, exchange: ExchangeId, member: NameHash) {
         let heads = self.take_join_heads(exchange);
@@ -393,10 +402,13 @@ impl UserEvents {
             let series = Series::of_head(&head);
             if head.origin == cx.local.hash {
                 // This node has published nothing yet. Events under its name are therefore from
-                // another run, even if they have its current generation.
+                // another process with that name, even if they have its current generation. This node must take a
+                // higher generation. Generations are Unix times, so the cluster's time is at least this one.
                 cx.wall.trust(cx.now, head.generation);
                 self.reverts.note_other_run(head.generation);
             }
+            // A head is believed only if its origin can have reached that generation. `may_exist` judges that by the
+            // table, which does not show a higher generation of this node's own name.
             if (may_exist(cx, series) || is_of_later_run(cx, series)) && head.upto < SEQUENCE_MAX {
                 let event = EventRef {
                     delivery: head.delivery,

@@ -69,6 +69,7 @@ impl UserEvents {
         } else if retained.len() < SERIES_MAX {
             let name = origin.clone();
             retained.insert(origin.hash(), RetainedOrigin { name, expires });
+            // The checksum of departed origins depends on which origins are retained.
             self.cached_checksums = None;
         }
     }

@@ -5,8 +5,12 @@
 //! names the last event of the previous one. A peer *claims* events when it gives a sign of having them,
 //! and *denies* them when it answers a fetch without having them.
 //!
-//! A series is *blocked* while an earlier series of its origin is incomplete, and *blocking* while
-//! later events wait for it. A blocked series is not fetched until its turn comes.
+//! An origin's events are delivered in order, across its series too. Suppose that this node lacks the end of
+//! series 1 and hears of series 2. Series 2 is then *blocked*, and is not fetched until series 1 is complete. If
+//! events of series 2 are also within reach, they are *waiting*, and series 1 is *blocking* them. Missing events
+//! that block others are given up sooner or later, whereas those that delay nothing can wait for their origin.
+//!
+//! All this concerns at-least-once events. An at-most-once event is fetched singly, and may be lost.
 //!
 //! The *search* for missing events asks one peer after another, in rounds. If no peer supplies
 //! them, this node gives them up as lost and reports them as a [*gap*](super::gaps).
@@ -56,19 +60,19 @@ impl UserEvents {
             if upto <= self.sequencer.head(series) || self.is_obsolete(cx, series) {
                 return false;
             }
-            // Suppose that `source` offers series 2 while this node still lacks the end of series
-            // 1. Marking series 2 as waiting lets this node give up series 1 after a timeout. That
-            // helps only if `source` is not the origin: while the origin is unreachable, series 2
-            // cannot be fetched from it either, and when it returns, it brings both.
+            // A third member offers a blocked series. Marking it as waiting allows this node to give up the earlier
+            // series that blocks it. An offer by the origin is no reason for that: while the origin is reachable it
+            // can supply both series, and while it is not, giving up the earlier one gains nothing.
             if source != series.origin && self.sequencer.is_blocked(series) {
                 situation::note("peer-offers-a-blocked-series");
                 self.sequencer.note_waiting(series, upto);
             }
-            // The origin will add nothing to this series, so its later series must wait for these events.
+            // The origin has restarted or is gone, so its next events will be in a later series, which these must
+            // precede. This only fixes the order and gives nothing up, so it applies whoever `source` is.
             if has_ended(cx, series) {
                 self.sequencer.expect(series, upto);
                 if self.sequencer.is_blocked(series) {
-                    // `want_oldest` queues it in its turn, so a long chain takes one queue entry.
+                    // `want_oldest` queues it in its turn, so a chain of blocked series takes one queue entry.
                     return true;
                 }
             }
@@ -80,8 +84,8 @@ impl UserEvents {
         if !queued {
             cx.count_dropped(Queue::EventPulls);
         } else if self.sequencer.is_blocking(series) && event.delivery == Delivery::AtLeastOnce {
-            // The queue drops an entry once a whole round of peers has failed to supply it. Later
-            // events prove that these ones exist, so the entry must stay for another round.
+            // The queue drops an entry once a whole round of peers has failed to supply it, as the claim may have
+            // been false. Here the waiting events prove that the missing ones exist, so the entry must stay.
             self.fetches.mark_certain(&FetchKey::of(event));
         }
         queued
@@ -100,7 +104,7 @@ impl UserEvents {
         }
     }
 
-    /// Whether fetching is paused until the store catches up.
+    /// Whether fetching is paused because too many delivered events have yet to be written to disk.
     pub(super) fn is_throttled(&self) -> bool {
         self.write_window
             .as_ref()
@@ -211,11 +215,16 @@ impl UserEvents {
             self.fetches.note_claim(&key, member);
         }
 
+        // An origin whose host was reverted to a snapshot uses sequence numbers a second time; see `revert`. The
+        // samples are hashes of its events. If one differs from this node's event of that number, the reply does not
+        // continue the events that this node has, so none of it is taken. `check_reuse` tells the origin.
         if self.check_reuse(cx, &ages.samples) {
             cx.close_exchange(exchange);
             return self.on_event_pull_failed(cx, exchange, member);
         }
 
+        // `member` has noticed such a revert, and has moved the last events of this series to a new one. Copies that
+        // this node has buffered under the old numbers must go.
         if let Some(generation) = ages.renumbered {
             self.sequencer
                 .note_renumbering(Series::new(member, generation));
@@ -243,6 +252,7 @@ impl UserEvents {
         }
 
         for event in values.events.iter() {
+            // Only requested events are accepted, and sequence numbers start at 1.
             if !running.contains(&FetchKey::of(&event.event_ref())) || event.sequence == 0 {
                 cx.reject(Rejection::Event);
                 continue;
@@ -260,12 +270,12 @@ impl UserEvents {
         cx.close_exchange(exchange);
         for key in running {
             let mut outcome = self.outcome_of(&key, &values.kept);
-            // If this node has already started a later series of the origin, it can no longer
-            // deliver this one in order, and gives it up. It waits for a peer's answer first,
-            // because the answer brings the link, which may reveal that earlier series are missing
-            // too. A busy peer sends no link, so its reply does not count.
-            let is_answered = key.single.is_none() && outcome != FetchOutcome::Busy;
-            if is_answered && self.skip_overtaken(cx, key.series, NO_FURTHER_EVENTS) {
+            // If this node has already started a later series of the origin, it can no longer deliver this one in
+            // order, and gives it up. It waits for a peer's answer first, because the answer brings the link, which
+            // may reveal that earlier series are missing too. A busy peer sends no link, so its reply does not count.
+            let is_at_least_once = key.single.is_none();
+            let is_answered = outcome != FetchOutcome::Busy;
+            if is_at_least_once && is_answered && self.skip_overtaken(cx, key.series, NO_FURTHER_EVENTS) {
                 outcome = FetchOutcome::Complete;
             }
             self.finish_fetch(cx, &key, member, outcome);
@@ -306,7 +316,8 @@ impl UserEvents {
             None => FetchOutcome::Busy,
             // The peer is no further than this node.
             Some(span) if span.last <= head => FetchOutcome::Denied(None),
-            // The peer has later events, but no longer the next one.
+            // The peer no longer has the next event. The denial names the first one that it still has, so that
+            // only the events before that one are given up.
             Some(span) if span.first > head + 1 => {
                 FetchOutcome::Denied(Some(span.first.min(SEQUENCE_MAX)))
             }
@@ -354,6 +365,7 @@ impl UserEvents {
             self.fetches.note_claim(key, member);
         }
 
+        // `lost_upto` decides whether the denials and timeouts so far suffice to give events up.
         if let Some(upto) = denials.and_then(|denials| self.lost_upto(cx, key.series, &denials)) {
             self.skip(cx, key.series, upto);
             self.fetches.clear_denials(key);

@@ -83,7 +83,8 @@ struct Wanted {
     running: Option<ExchangeId>,
     /// Whether a later event proves that these exist.
     certain: bool,
-    /// The peers that lack the next event, each with the first later one that it retains.
+    /// The peers that lack the next event. The value is the first later event that the peer retains, or `None` if it
+    /// has no later one.
     denials: BTreeMap<NameHash, Option<u64>>,
     /// The peers whose fetches fail while others deny.
     failing: BTreeMap<NameHash, Failing>,
@@ -115,7 +116,8 @@ pub enum FetchOutcome {
     Failed,
     /// The peer is at its rate limit and is asked again shortly.
     Busy,
-    /// The peer retains events only from this sequence number on, or has never seen them (`None`).
+    /// The peer lacks the next event. It retains events only from this later sequence number on, or has no later one
+    /// either (`None`).
     Denied(Option<u64>),
 }
 
@@ -124,7 +126,7 @@ pub enum FetchOutcome {
 pub struct Denials {
     /// The number of peers that denied having the next event.
     pub members: usize,
-    /// The lowest sequence number that any of them retains.
+    /// The first event after the missing ones that any of them retains.
     pub first: Option<u64>,
     /// Whether the origin is among them.
     pub by_origin: bool,
@@ -278,6 +280,7 @@ impl FetchQueue {
             return;
         };
 
+        // A peer that has later events of the series proves that the missing ones were sent.
         let peer_retains_later_events = wanted.denials.values().any(Option::is_some);
         if wanted.certain || peer_retains_later_events {
             wanted.asked.clear();
@@ -347,6 +350,7 @@ impl FetchQueue {
                 return None;
             }
             FetchOutcome::Partial => {
+                // The denials concerned an event that has now arrived or, in a blocked series, is no longer next.
                 wanted.denials.clear();
                 wanted.sources.push_front(source);
                 wanted.not_before = now;
@@ -388,7 +392,8 @@ impl FetchQueue {
         }
     }
 
-    /// Records that `member` may have the wanted events, although its fetches fail.
+    /// Records that `member` may have the wanted events, so that the search keeps waiting for it although its fetches
+    /// fail. Does nothing unless they do.
     pub fn note_claim(&mut self, key: &FetchKey, member: NameHash) {
         if let Some(failing) = self
             .wanted
@@ -399,9 +404,12 @@ impl FetchQueue {
         }
     }
 
-    /// The number of failing peers whose answer need not be awaited: all of them if the events have expired, and
-    /// otherwise those that keep failing and claim nothing. The result is capped at the number of denials, so that
-    /// events are never given up mainly on the strength of silence.
+    /// The number of *silent* peers: those whose fetches fail, and whose answer need not be awaited before the events
+    /// are given up.
+    ///
+    /// If the events are past their retention period (`has_expired`), every failing peer is silent. Otherwise it
+    /// must keep failing and claim nothing. The result is capped at the number of denials, so that events
+    /// are never given up mainly on the strength of silence.
     pub fn count_silent(&self, key: &FetchKey, has_expired: bool) -> usize {
         let Some(wanted) = self.wanted.get(key) else {
             return 0;

@@ -1,13 +1,14 @@
 //! Lets a new member skip the events that were published before its first start.
 //!
 //! A member is *owed* every event from its first start on: it must deliver the event or report it as
-//! lost. A *series* is the events that one member, their *origin*, sent in one generation.
+//! lost. A *series* is the events that one member, their *origin*, sent in one generation. A member's *node id*
+//! survives its restarts, so it tells a restarted member from a new one with the same name.
 //!
-//! A joiner begins each series after the last event that its seed has. That is too early if the seed is itself new
-//! or behind, and a node that joins because others contact it has no seed at all. Fetch replies and retries
-//! therefore state the [ages](crate::protocol::events::series::ages) of their events, and a member skips an event
-//! only if it is known to be older than the member. An event without an age is delivered. A sender that has
-//! rebooted relies on its [wall clock](wall_clock).
+//! A joiner begins each series after the last event that its *seed*, the member that answered its join, has. That is
+//! too early if the seed is itself new or behind, and a node that joins because others contact it has no seed at all.
+//! Fetch replies and retries therefore state the [ages](crate::protocol::events::series::ages) of their events, and a
+//! member skips an event only if it is known to be older than the member. An event without an age is delivered. A
+//! sender that has rebooted relies on its [wall clock](wall_clock).
 //!
 //! A virtual machine's clock stands still while it is paused, so a member may be older than it
 //! thinks. Three rules keep it from skipping events that it is owed:
@@ -22,9 +23,9 @@
 //! than the member had run, the member has no event of the series, and the sender of the ages had
 //! not yet met the member when the event was published. The loss is then not reported.
 //!
-//! A member may receive earlier events if it has been reverted to a snapshot, if its generation is lower
-//! than that of the last node with its name, or if it has rebooted and their sender has not. Outside
-//! Linux and macOS, every restart counts as a reboot.
+//! The opposite error loses nothing: a member may be given events from before its first start. That can happen if it
+//! has been reverted to a snapshot, if its generation is lower than that of the last node with its name, or if it has
+//! rebooted and their sender has not. Outside Linux and macOS, every restart counts as a reboot.
 
 mod wall_clock;
 
@@ -52,7 +53,7 @@ const ROUNDING_MS: u64 = 5;
 /// The first starts of this member and of its peers.
 #[derive(Clone, Debug, Default)]
 pub struct FirstStarts {
-    /// This member's first start, if it is known.
+    /// This member's first start by the monotonic clock. It is unknown after a reboot or a revert to a snapshot.
     pub local: Option<Moment>,
     /// The same by the [wall clock](wall_clock).
     pub local_by_wall_clock: Option<Moment>,
@@ -117,7 +118,8 @@ impl UserEvents {
         let peer = match self.first_starts.peers.get(&member) {
             // A restart under the same node id keeps the member's age.
             Some(&peer) if peer.node_id == node_id => KnownPeer { generation, ..peer },
-            // Another node has this name, and started before the known one, so it may have any age.
+            // Another node has taken this name, with a lower generation than the known one. It may have run unseen
+            // for any time, so it counts as infinitely old.
             Some(peer) if generation < peer.generation => {
                 KnownPeer::new(generation, node_id, Moment::before(cx.now, Duration::MAX))
             }
@@ -176,7 +178,8 @@ impl UserEvents {
         self.sequencer.ages(series)?.last_before(peer.since)
     }
 
-    /// The ages of the events in `spans`, for `member`.
+    /// The ages of the events in `spans`, to be sent to `member` together with how long this node has known it. The
+    /// caller fills in the fields that detect reverts, `samples` and `renumbered`.
     pub(crate) fn ages_for(
         &self,
         cx: &Context,
@@ -218,7 +221,8 @@ impl UserEvents {
 
         for series_ages in stated.series.iter() {
             let series = Series::new(series_ages.origin.hash(), series_ages.generation);
-            // Requested events are accepted whatever the table says by now, and so are their ages.
+            // The table may have stopped showing this generation since the fetch began. Requested events are accepted
+            // all the same, and so are their ages.
             let key = FetchKey::of_series(series);
             let is_known = may_exist(cx, series) || self.fetches.wanted(&key).is_some();
             if !is_known || is_local(cx, series) || self.is_obsolete(cx, series) {
@@ -234,6 +238,8 @@ impl UserEvents {
                 self.sequencer.note_age(&series.event(upto), age, cx.now);
             }
 
+            // Each kind of age gives the last event from before the first start, and either suffices to skip it.
+            // Ages by the monotonic clock are compared only with a start by that clock.
             let starts = &self.first_starts;
             let by_uptime = self
                 .sequencer
@@ -267,12 +273,14 @@ impl UserEvents {
         }
 
         cx.emit(Event::EarlierEventsSkipped(origin.clone()));
+        // The origin's earlier series are older still, and would block this one if they stayed incomplete.
         while let Some((earlier, last_sequence)) = self.sequencer.first_incomplete(series.origin)
             && earlier < series
         {
             self.start_after(cx, &earlier.event(last_sequence));
         }
         self.start_after(cx, &series.event(upto));
+        // Skipped events can be acknowledged, which ends the origin's retries.
         self.answer_ack_requests(cx);
     }
 
@@ -281,9 +289,11 @@ impl UserEvents {
     fn last_before(&self, cx: &Context, start: Moment, series: Series, ages: &Ages) -> Option<u64> {
         let owed_after = self.first_starts.owed_after.get(&series.origin);
         let origin = self.first_starts.peers.get(&series.origin);
+        // The second test is the third rule in the module header: this process was running when the series began.
         let is_owed = owed_after.is_some_and(|&generation| generation < series.generation)
             || origin.is_some_and(|peer| peer.began_after_answer(series.generation));
 
+        // Take the highest age that this member may have, so that a doubtful event is delivered rather than skipped.
         let own_age_ms = start.age_ms(cx.now);
         let own_age_max =
             Duration::from_millis(own_age_ms + own_age_ms / DRIFT_PARTS + ROUNDING_MS);

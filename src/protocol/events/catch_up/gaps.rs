@@ -1,7 +1,8 @@
 //! Decides when events are lost, and reports the loss locally and to their origin.
 //!
 //! A *series* is the events that one member, their *origin*, sent in one generation. A *gap* is a
-//! range of a series that a node has given up as lost.
+//! range of a series that a node has given up as lost. To *skip* is to move past such a range, so that the events
+//! after it can be delivered.
 //!
 //! A receiver sends its gaps to the origin, which echoes them as confirmation. Until then the
 //! receiver withholds its acknowledgements, so the origin's retries also drive the retransmission of
@@ -23,16 +24,16 @@
 //! A fetch that times out is no denial, because the peers that have the events are the ones whose
 //! replies are large and slow. The search waits for such a peer only while the events have not expired
 //! and the peer *claims* them, that is, gives some sign of having them.
+//! It stops waiting for any other peer after about a minute, unless most peers are that silent.
 //!
-//! The search skips any other peer after about a minute without an answer, unless most are silent.
 //! Time that this node spends isolated or waiting for its disk does not count. If only a dead
 //! origin has an event, the search waits for its return, unless a later event of that origin is
 //! known.
 //!
-//! A loss goes unreported if the origin restarted without its data and with its clock set back, and
-//! published before it reached anyone who knew its earlier run. This affects only a member that
-//! joined after that run's events, and that no peer sends the new events with their ages. The
-//! manual's `event-delivery.md` lists the other unreported losses.
+//! One loss goes unreported. An origin restarts without its data and with its clock set back, so its new series has a
+//! lower generation than its old one, and publishes before it reaches anyone who knew its earlier run. A member that
+//! joined after the old series takes the new one for older still, and so for events from before its own first start,
+//! unless a peer sends them with their ages. The manual's `event-delivery.md` lists the other unreported losses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -75,7 +76,7 @@ pub struct Gaps {
 /// consecutive expired series time out together.
 #[derive(Clone, Copy, Debug)]
 struct Search {
-    /// A delivery in this or an earlier generation ends the search.
+    /// The generation of the missing events. A delivery in this or an earlier generation ends the search.
     generation: Generation,
     /// The first denial. Fetches that failed before it do not start the timeout, because they did
     /// not show whether any peer has the events.
@@ -218,12 +219,14 @@ impl UserEvents {
             None => return None,
         };
 
-        // A running origin retains its events for as long as a typical member does. A restarted one
-        // may have lost them, so only a denial by every member ends the search early.
+        // The origin's denial can end the search without a timeout. A running origin retains its events for as long
+        // as a typical member does, so a few more denials suffice. A restarted one may have lost events that others
+        // still have, so every peer must deny them, and a dead peer, which cannot, rules this out.
         let is_certain = denials.by_origin
             && (denials.members >= active + dead
                 || (origin_is_running && denials.members >= DENIALS_MIN));
 
+        // Events that are older than the retention period are not worth waiting for an unresponsive peer.
         let cutoff = Moment::before(cx.now, cx.config.event_retention);
         let expired_upto = self
             .sequencer
@@ -241,6 +244,7 @@ impl UserEvents {
         // passed.
         let is_searched = denials.members + silent >= ASKED_MAX.min(active).max(1)
             || (origin_is_running && elapsed(search.searched_at, DENIED_TIMEOUT));
+        // An origin that is up is the likeliest to have the events, so its own denial is required.
         let is_denied = is_searched && (denials.by_origin || !origin_is_up);
         situation::note_if("search-outlasts-its-timeout", || {
             !is_searched && elapsed(search.denied_at, DENIED_TIMEOUT)
@@ -264,9 +268,11 @@ impl UserEvents {
     }
 
     /// Whether a later series has started, so that `series` can no longer be delivered in order.
-    /// This happens when an origin restarts without its store and links to too early an event.
-    /// This node's own series are never overtaken. It has logged its later events first in any case, so
-    /// it delivers the earlier ones late.
+    /// This happens when an origin restarts without its store. It no longer knows its last series, so nothing tells
+    /// the receivers to wait for that one.
+    ///
+    /// This node's own series are never overtaken. When it gets back events of its own that it had lost, it has
+    /// already logged its later ones, so it delivers the earlier ones late.
     pub(crate) fn is_overtaken(&self, cx: &Context, series: Series) -> bool {
         if series.origin == cx.local.hash {
             return false;
@@ -300,6 +306,7 @@ impl UserEvents {
 
     /// Gives up on `series` up to `upto`, reports the gap and delivers what was waiting.
     pub(crate) fn skip(&mut self, cx: &mut Context, series: Series, upto: u64) {
+        // Events from before this member's first start are skipped without a report.
         let is_loss = !self.was_never_owed(cx, series);
         let Some(skipped) = self.sequencer.skip_to(series, upto, cx.now) else {
             return;
@@ -309,6 +316,7 @@ impl UserEvents {
         self.stalls.note_progress(series.origin);
         if is_loss {
             let (first, last) = skipped.gap.into_inner();
+            // A peer can claim a huge range, which must not overflow the counter.
             let counter_room = u64::MAX - cx.stats.events.get(EventCount::Missed);
             let missed = (last - first + 1).min(counter_room);
             cx.stats.events.add(EventCount::Missed, missed);
@@ -324,7 +332,8 @@ impl UserEvents {
         self.answer_ack_requests(cx);
     }
 
-    /// Reports `events` to their origins as missed, before an ack can cover them.
+    /// Reports `events` to their origins as missed, before an ack can cover them. The store has refused them, because
+    /// their idempotency keys belong to other events.
     pub fn reject_events(&mut self, cx: &mut Context, events: &[EventRef]) {
         for event in events
             .iter()

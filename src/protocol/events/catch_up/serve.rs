@@ -44,6 +44,7 @@ impl UserEvents {
         };
 
         let store_busy = !ranges.is_empty() && self.reads.len() >= READS_MAX;
+        // `serve_budget` limits the bytes served per second. An empty reply states no range, and so means "busy".
         if store_busy || !self.serve_budget.wait(cx.now).is_zero() {
             cx.drop_for_limit(Queue::EventPull);
             let busy = reply_frames(cx, Vec::new(), Vec::new(), Vec::new());
@@ -83,6 +84,7 @@ impl UserEvents {
                 cx.current_sender = Some(request.sender.member);
                 self.reply(cx, stream, &request, events);
             }
+            // Closing without a reply makes the fetch fail. A reply would deny events that the store may have.
             (Some(_), None) => cx.answer(stream, &[]),
             (None, _) => {}
         }
@@ -147,6 +149,10 @@ impl UserEvents {
             .iter()
             .map(|span| Series::of_span(span).event(span.first));
         let mut ages = self.ages_for(cx, member, &spans);
+        // If this node's host was reverted to a snapshot, it may have used sequence numbers twice; see `revert`. The
+        // samples, hashes of its own events, let the peer detect that. They are chosen by the first requested events,
+        // and the empty iterator says that no payload comes in this frame. `renumbered` names a requested series from
+        // which this node has already withdrawn such events.
         ages.samples = self.samples_for(cx, first_events, std::iter::empty());
         ages.renumbered = spans
             .iter()
@@ -156,7 +162,7 @@ impl UserEvents {
         Some(Message::EventAges(ages))
     }
 
-    /// The events of `span` from the cache or from `stored`, whichever starts earlier.
+    /// The events of `span` from the cache or from `stored`, whichever starts earlier. The peer fetches the rest next.
     fn available<'a>(
         &'a self,
         span: &EventSpan,

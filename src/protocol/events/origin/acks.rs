@@ -7,8 +7,12 @@
 //! event arrived, farthest nodes first, so the origin receives few messages however large the
 //! cluster is. Collections are only an optimisation: `retry` covers every member that they miss.
 //!
-//! A *holder* is a member that has acknowledged the collected event. A *run* is one process of a member,
-//! and a *sample* is an event's identity with a hash of its content; see [`revert`](crate::protocol::events::revert).
+//! A *holder* is a member that has acknowledged the collected event. A *run* is one process of a member. A *gap* is a
+//! range of events that a member has given up as lost. An ack covers gaps too, so a member sends it only after the
+//! origin has confirmed that it knows of them.
+//!
+//! An origin that is *reverted* to a snapshot of its host uses sequence numbers a second time. A *sample*, an event's
+//! identity with a hash of its content, shows which event is meant; see [`revert`](crate::protocol::events::revert).
 
 use super::pending_acks::{AckOutcome, Peer};
 use crate::member::{Delivery, EventRef, Generation, NameHash};
@@ -36,7 +40,7 @@ pub const COLLECTIONS_MAX: usize = 64;
 const COLLECTION_LIFETIME_HOPS: u32 = 500;
 /// The factor by which each hop of a broadcast is assumed to multiply the members reached.
 const GROWTH_PER_HOP: usize = 5;
-/// Upper bound of a list with one sample.
+/// The bytes reserved in a datagram of sets for the sample that `send_acks` may add.
 const SAMPLE_BYTES: usize = 37;
 /// The sequence number of a sample that names a run. No event has it.
 const RUN_SEQUENCE: u64 = 0;
@@ -173,6 +177,7 @@ impl UserEvents {
         // A node waits one hop latency for each level below it, so that its children report first.
         let hops_below = self.tree_depth(cx).saturating_sub(hop.into());
         let mut holders = HolderSet::default();
+        // The set starts empty. `add_own_ack` adds this node once it has stored the event.
         holders.begin(cx.table.fingerprint(), cx.table.alive(), None);
         let collection = Collection {
             upto: event.sequence,
@@ -202,6 +207,7 @@ impl UserEvents {
     }
 
     pub(crate) fn next_collection_due(&self) -> Option<Instant> {
+        // `collecting` is the collection for this node's own event, at whose deadline the retries begin.
         let own_deadline = self.pending_acks.collecting.map(|own| own.until);
         self.collections
             .values()
@@ -249,6 +255,7 @@ impl UserEvents {
             }
         }
 
+        // A node that is joining or leaving sends no acks.
         if matches!(cx.run_state, RunState::Ready) {
             for (parent, sets) in sets {
                 self.send_ack_sets(cx, parent, sets);
@@ -388,11 +395,13 @@ impl UserEvents {
         }
 
         self.end_if_collected(cx);
+        // Publishers may be waiting for these acks, if too many events are unacknowledged.
         self.settle_if_needed(cx);
     }
 
     /// Records that a peer has the local events of `generation` up to `upto`.
     fn note_acknowledged(&mut self, cx: &mut Context, generation: Generation, upto: u64, by: Peer) {
+        // An ack for more than this node has sent shows that it was reverted.
         self.check_own_head(cx, &Series::new(cx.local.hash, generation).event(upto));
 
         let before = self.pending_acks.acked(generation, by);
@@ -400,6 +409,7 @@ impl UserEvents {
             AckOutcome::NeverSent => cx.reject(Rejection::Event),
             AckOutcome::Stale => {}
             AckOutcome::New => {
+                // `collected` counts the holders of the event being collected, each once.
                 let reaches_collected_event = self.pending_acks.collecting.is_some_and(|own| {
                     own.generation == generation && before < own.upto && upto >= own.upto
                 });
@@ -438,6 +448,7 @@ impl UserEvents {
             return;
         }
 
+        // Acks are cumulative, so the holders of a later event also hold the collected one.
         self.rebase_collection(cx, series, cx.table.fingerprint());
         if let Some(collection) = self.collections.get_mut(&series)
             && set.head.upto >= collection.upto

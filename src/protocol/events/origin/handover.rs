@@ -5,8 +5,9 @@
 //! members, one of those must have stored it.
 //!
 //! A member is *owed* the events that were published after it joined. A *series* is the events that this
-//! node sent in one generation. The *awaited* members are those of an earlier run that may still be
-//! running, although the table does not list them. A *required* member is one for which the caller waits.
+//! node sent in one generation. The *awaited* members are those that an earlier run of this node knew and that may
+//! still be running, although the table does not list them. A *required* member must itself have stored the events
+//! that it is owed. The caller chooses those, and they are normally the active members.
 //!
 //! A member that returns only after this node has stopped waiting fetches the events from the others. The progress
 //! of the handover is saved every few seconds, so after a crash the count of remaining events may include those of
@@ -55,6 +56,7 @@ impl UserEvents {
         required: &dyn Fn(NameHash) -> bool,
     ) -> usize {
         let members = recipients(cx, awaited);
+        // Without other members, nobody is owed anything.
         if members.is_empty() {
             return 0;
         }
@@ -62,7 +64,8 @@ impl UserEvents {
         remaining.count().saturating_add(self.unpublished)
     }
 
-    /// The local event up to which nothing remains to be handed over.
+    /// The local event up to which nothing remains to be handed over. Its sequence number is 0 if the first event of
+    /// a series remains.
     pub fn last_handed_over(&self, cx: &Context, awaited: &[NodeName]) -> Option<EventRef> {
         let (generation, head) = self.pending_acks.newest()?;
         let members = recipients(cx, awaited);
@@ -93,6 +96,9 @@ impl UserEvents {
     ///
     /// A member acknowledges the events from before it joined without having them. Its ack therefore
     /// proves only that it has stored the range from its join to that ack.
+    ///
+    /// For example, A has stored events 1 to 3, and B joined after event 5 and has acknowledged 8. If neither is
+    /// required, the spans are 4 to 5 and everything from 9 on. If A is required, everything from 4 on remains.
     fn uncovered(
         &self,
         cx: &Context,
@@ -105,6 +111,7 @@ impl UserEvents {
         // Some required member lacks the events after `end`.
         let mut end = SEQUENCE_MAX;
         for &member in members {
+            // The last event from before this node met the member. If that is unknown, all events count as owed.
             let after = self.last_before_meeting(series, member).unwrap_or(0);
             let acked = self.pending_acks.last_ack(generation, member);
             // `after` only says when this node met the member, which may have joined earlier and so

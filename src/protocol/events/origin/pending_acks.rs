@@ -3,7 +3,8 @@
 //! A *series* is the events that this node sent in one generation, and its *head* is the last of
 //! them. A *collection* first gathers an event's [acknowledgements](super::acks) along the paths of
 //! its broadcast. When it ends, this node still *owes* the events to every member whose
-//! acknowledgement is missing, and sends retries to those members.
+//! acknowledgement is missing, and sends retries to those members. A *run* is one process of a member, and each run
+//! has a higher generation than the one before.
 //!
 //! Unacknowledged events cause *backpressure*: when there are too many, the origin refuses new ones. A receiver
 //! that acknowledges nothing for about 40 s no longer counts, so that it cannot block publishers for good.
@@ -136,6 +137,7 @@ impl PendingAcks {
         self.enable_retries(generation, sequence);
     }
 
+    /// Makes the events of `generation` up to `upto` due for retries.
     fn enable_retries(&mut self, generation: Generation, upto: u64) {
         if let Some(series) = self.generations.get_mut(&generation) {
             series.asked_before = series.asked_upto;
@@ -289,7 +291,8 @@ impl PendingAcks {
         self.generations.remove(&generation);
     }
 
-    /// Withdraws the events of `generation` after `upto`.
+    /// Withdraws the events of `generation` after `upto`, when this node's host was reverted to a snapshot. All
+    /// members must acknowledge the remaining ones again.
     pub fn rewind(&mut self, generation: Generation, upto: u64) {
         self.collecting.take_if(|own| own.generation == generation);
         self.remove_generation(generation);

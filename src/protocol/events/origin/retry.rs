@@ -37,14 +37,15 @@ const ATTACHED_MAX: u64 = 32;
 #[derive(Clone, Copy, Debug)]
 pub struct AckRequest {
     upto: u64,
-    /// Whether a partial acknowledgement was sent.
+    /// Whether this node has already acknowledged a part of the requested events.
     answered: bool,
-    /// Whether the series is too old for this node to track. The request is then acknowledged in
-    /// full.
+    /// Whether the series is too old for this node to track. This node will never take its events, so it acknowledges
+    /// the request in full, which ends the retries.
     obsolete: bool,
 }
 
-/// The revisions of the state that decides which members need retries.
+/// The change counters of the member table and of `PendingAcks`. While both stay the same, no further member can need
+/// retries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Revisions {
     table: u64,
@@ -93,13 +94,14 @@ impl UserEvents {
     /// since.
     pub(crate) fn end_collection(&mut self, cx: &Context) {
         self.pending_acks.end_collection();
+        // This makes `review_owed` schedule the retries.
         self.acks_revision += 1;
         if !self.pending_acks.needs_collection() || self.broadcasts.has_local_at_least_once() {
             return;
         }
 
-        // Events were broadcast during the collection, and no queued one will start the next. An
-        // announcement of the last event starts it instead.
+        // Events were broadcast during the collection, and no queued one will start the next. An announcement, which
+        // names the last event without carrying it, is queued instead. `start_collection` sets its `collects` flag.
         if let Some((generation, sequence)) = self.pending_acks.newest() {
             let event = Series::new(cx.local.hash, generation).event(sequence);
             let item = GossipedEvent {
@@ -118,7 +120,8 @@ impl UserEvents {
         let Some(collecting) = self.pending_acks.collecting else {
             return;
         };
-        // The counter is only a cheap precondition, because the members may have changed since it began.
+        // `collected` counts the acks of this event. It is only a cheap precondition, because the members may have
+        // changed since the count began.
         if self.collected >= cx.table.active().len()
             && self.acked_by(cx, collecting.generation, |_| true) >= collecting.upto
         {
@@ -157,7 +160,7 @@ impl UserEvents {
         }
     }
 
-    /// Settles immediately if backpressure is near.
+    /// Settles immediately if so many events are unacknowledged that publishers would soon have to wait.
     pub(crate) fn settle_if_needed(&mut self, cx: &Context) {
         if self.cache.is_half_full() {
             self.settle_events(cx);
@@ -228,6 +231,8 @@ impl UserEvents {
 
     /// Sends a retry. The receiver fetches any events that do not fit.
     fn send_retry(&mut self, cx: &mut Context, member: NameHash, to: SocketAddr, owed: &[Unacked]) {
+        // The requests for acknowledgements come first, newest series first. Events fill the remaining room, together
+        // with their ages, by which a new member skips those from before its first start.
         let mut room = datagram_room(cx).saturating_sub(AGES_FIXED_BYTES);
         let mut asked = Vec::new();
         for unacked in owed.iter().rev().take(List::<EventHead, 4>::MAX) {
@@ -257,6 +262,8 @@ impl UserEvents {
         self.send_own_events(cx, member, to, events, &spans);
     }
 
+    /// The cached events of `span`, marked as not to be forwarded. The first event of a series is preceded by its
+    /// *link*, which names the last event of the previous series.
     fn attached_events(&self, span: &EventSpan) -> Vec<GossipedEvent> {
         let mut items = Vec::new();
         for event in self.cache.span(span) {
@@ -288,6 +295,7 @@ impl UserEvents {
             }
 
             let series = Series::of_head(head);
+            // The fetch is delayed and dropped if the events arrive first, as they do when the retry carries them.
             let delay = cx.config.event_link;
             self.want(cx, &series.event(head.upto), sender.member, delay);
             let request = AckRequest {
@@ -316,6 +324,8 @@ impl UserEvents {
             let is_partial = upto < request.upto;
             // A partial answer is sent only once, after the store has caught up with the deliveries.
             let must_wait = is_partial && (request.answered || upto < self.sequencer.head(series));
+            // An ack also covers the events that this node has given up as lost, so the origin must have confirmed
+            // the report of those first. Returning `true` keeps the request for later.
             if must_wait || !self.gaps.may_acknowledge(cx, series.origin) {
                 return true;
             }
@@ -335,6 +345,7 @@ impl UserEvents {
 
     /// The delivery progress of an event that this node sent, in this or an earlier generation.
     pub fn delivery(&self, cx: &Context, event: &EventRef) -> Option<DeliveryState> {
+        // The event may have got a new number after this host was reverted to a snapshot.
         let event = &self.reverts.resolve(event);
         let is_own = event.origin == cx.local.hash && event.delivery == Delivery::AtLeastOnce;
         if !is_own || !self.sequencer.has(event) {
@@ -359,6 +370,7 @@ impl UserEvents {
             let is_acknowledged = self
                 .pending_acks
                 .covers(event.generation, event.sequence, by)?;
+            // A dead member is listed while it is owed the event, but not as having it.
             if !is_acknowledged {
                 owed.push(name);
             } else if claim.status.is_active() {

@@ -5,9 +5,12 @@
 //! learns more from the ages in fetch replies and retries. An age may be too low but never too high,
 //! so a new member that skips the events from before its first start skips no later one by mistake.
 //!
-//! Ages leave out the time in transit, and those of a busy origin's events can be up to a fifth too
-//! low. A peer that has restarted counts an event's age from when it stored the event. It counts
-//! from the restart instead if its host has rebooted, and for events beyond its newest 16,384.
+//! Ages are too low for three reasons:
+//!
+//! - They leave out the time in transit.
+//! - A series keeps only a few checkpoints, so the ages of a busy origin's events can be up to a fifth too low.
+//! - A peer that has restarted counts an event's age from when it stored the event. It counts from the restart
+//!   instead if its host has rebooted, and for events beyond its newest 16,384.
 
 use std::time::Duration;
 
@@ -53,6 +56,7 @@ impl Ages {
         let at = Moment::before(now, age);
         let points = &mut self.checkpoints;
 
+        // Nothing is learnt if this or a later event is already known to be at least as old.
         let next = points.partition_point(|point| point.upto < upto);
         let is_implied = points.get(next).is_some_and(|point| point.at <= at);
         if is_implied {
@@ -74,7 +78,8 @@ impl Ages {
         const FIXED_POINT_ONE: u64 = 1 << 16;
 
         // Without a checkpoint, its events get the age of the next one, although they may be nearly
-        // as old as the previous one.
+        // as old as the previous one. So the checkpoint whose two neighbours are closest in age, as a ratio, is the
+        // cheapest to drop. The first and the last have only one neighbour, and stay.
         let age = |index: usize| self.checkpoints[index].at.age_ms(now);
         let age_ratio =
             |&index: &usize| age(index - 1).saturating_mul(FIXED_POINT_ONE) / age(index + 1).max(1);
@@ -87,6 +92,7 @@ impl Ages {
     /// sequence number and an age in milliseconds.
     pub fn covering(&self, first: u64, last: u64, now: Instant) -> Vec<(u64, u64)> {
         let start = self.checkpoints.partition_point(|point| point.upto < first);
+        // The first checkpoint at or after `last` is included, because it gives the age of `last`.
         let end = self.checkpoints.partition_point(|point| point.upto < last) + 1;
         let covering = self.checkpoints.iter().take(end).skip(start);
         covering

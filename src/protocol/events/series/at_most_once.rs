@@ -1,6 +1,6 @@
 //! Deduplicates and orders at-most-once events.
 //!
-//! An early event waits briefly for its predecessors. Any that arrive after it are dropped.
+//! An early event waits briefly for its predecessors. Those that arrive only after it was delivered are dropped.
 //!
 //! A *series* is the events that one member, their *origin*, sent in one generation. Each has its own
 //! reorder window.
@@ -75,7 +75,8 @@ impl AtMostOnce {
         Offered::New(released)
     }
 
-    /// The window of `series`, for which an older one may be evicted.
+    /// The window of `series`, which is created if necessary. At a limit, the window with the oldest generation is
+    /// evicted. Returns `None` if that is the new one itself.
     fn track(&mut self, series: Series) -> Option<&mut Window> {
         if let Entry::Vacant(entry) = self.windows.entry(series) {
             entry.insert(Window::default());
@@ -114,6 +115,7 @@ impl AtMostOnce {
         self.release(|_, due| due <= now)
     }
 
+    /// Ends the wait of each series that `selected` accepts, given its deadline, and returns the buffered events.
     fn release(&mut self, selected: impl Fn(Series, Instant) -> bool) -> Vec<Arc<UserEvent>> {
         let mut released = Vec::new();
         self.waiting.retain(|&series, due| {
@@ -163,7 +165,8 @@ impl AtMostOnce {
 struct Window {
     /// The next sequence number to deliver, or 0 before the first event.
     next: u64,
-    /// A bitmap of the 64 events before `next` that arrived, newest in the lowest bit.
+    /// A bitmap of the 64 events before `next` that arrived, newest in the lowest bit. It only tells a duplicate from a
+    /// late event. Both are dropped.
     seen: u64,
     buffered: BTreeMap<u64, Arc<UserEvent>>,
     /// When the buffer is released regardless of missing events.
@@ -173,6 +176,7 @@ struct Window {
 }
 
 impl Window {
+    /// A window in which the events up to `sequence` count as seen.
     fn after(sequence: u64) -> Self {
         Window {
             next: sequence + 1,
@@ -195,6 +199,7 @@ impl Window {
             return Offered::Duplicate;
         }
 
+        // The first event may have any number, because this node may have joined in the middle of the series.
         if !is_first && sequence - self.next > JUMP_MAX {
             // If this node believed one bogus high number, it would drop all of the origin's real
             // events as late. After a long absence a jump is real, though, so a second event with a
@@ -210,6 +215,7 @@ impl Window {
 
         self.buffered.insert(sequence, Arc::clone(event));
         let mut released = self.release_next();
+        // A full buffer cuts the wait for the oldest missing events short.
         while self.buffered.len() > BUFFERED_MAX {
             self.skip_missing();
             released.extend(self.release_next());

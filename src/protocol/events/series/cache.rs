@@ -1,5 +1,6 @@
 //! The in-memory cache from which peers fetch events. It holds recent at-least-once events for the
-//! retention period, and large at-most-once events briefly.
+//! retention period, and large at-most-once events briefly. Those do not fit into a datagram, so
+//! gossip only announces them and each receiver fetches them.
 //!
 //! A *series* is the events that one member, their *origin*, sent in one generation.
 
@@ -55,7 +56,7 @@ pub struct EventCache {
     settled: BTreeSet<u64>,
     /// The insertion numbers of the events of other members and of earlier runs, unless settled.
     copies: BTreeSet<u64>,
-    /// Size of the remaining events: those that this run sent and that are unacknowledged.
+    /// Size of the unacknowledged events, which are those in neither `settled` nor `copies`.
     unacked_bytes: usize,
     next_number: u64,
     /// Size of all at-least-once events.

@@ -4,7 +4,9 @@
 //! in a series is the last sequence number that it has delivered or skipped.
 //!
 //! An event beyond the next sequence number is buffered until its predecessors arrive or are skipped.
-//! A series does not start while an earlier series of the same origin is known to be incomplete.
+//! A series does not start while an earlier series of the same origin is known to be incomplete. It is then
+//! *blocked*. To *skip* events is to move the head past them without a delivery, because they are lost or precede this
+//! member's first start.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -29,7 +31,7 @@ const WINDOW: u64 = 4096;
 /// Maximum buffered events, over all origins, and their payload bytes.
 const BUFFERED_MAX: usize = 8192;
 const BUFFERED_BYTES_MAX: usize = 16 << 20;
-/// The series per origin that are compared whatever their age.
+/// The number of each origin's newest series that every `Horizon` includes, whatever their age.
 const NEWEST_SERIES: usize = 4;
 /// How far back an origin's series are compared. Generations are Unix times in seconds, so this is a week.
 const HISTORY_GENERATIONS: u64 = 7 * 24 * 3600;
@@ -92,13 +94,15 @@ struct Progress {
     /// Whether the origin has renumbered the last events, after its host was reverted to a snapshot. Copies with
     /// the old numbers may still be in transit, so nothing is buffered.
     is_renumbered: bool,
-    /// Whether an event with a stated age has arrived too late for delivery.
+    /// Whether an event whose age a peer had stated has arrived too late for delivery. Its age, rather than its lower
+    /// generation, then decides whether the series precedes this member's first start or is reported as lost.
     arrived_with_ages: bool,
     ages: Ages,
 }
 
 impl Progress {
-    /// Skipped events need no write, so the head is durable once the last delivered event is.
+    /// Records that the events up to `upto` are durable. Skipped events need no write, so the head is durable once the
+    /// last delivered event is.
     fn confirm(&mut self, upto: u64) {
         self.stored = self.stored.max(upto);
         if self.stored >= self.delivered {
@@ -117,7 +121,7 @@ pub struct Sequencer {
     waiting: BTreeSet<Series>,
     buffered: usize,
     buffered_bytes: usize,
-    /// The newest generation evicted for lack of room.
+    /// The newest generation, of any origin, that was evicted for lack of room.
     evicted: Option<Generation>,
     revision: u64,
     changed_at: Instant,
@@ -152,6 +156,7 @@ impl Sequencer {
             let progress = self.track(series);
             progress.head = sequence;
             progress.delivered = sequence;
+            // An age of zero records that the event exists by now, which bounds its age from here on.
             progress.ages.note(sequence, Duration::ZERO, now);
             let mut released = vec![Arc::clone(event)];
             self.release(series, &mut released, now);
@@ -215,7 +220,7 @@ impl Sequencer {
         })
     }
 
-    /// Moves the head of a local series back to `upto`.
+    /// Moves the head of a local series back to `upto`, because the later events are being renumbered.
     pub fn rewind(&mut self, series: Series, upto: u64) {
         if let Some(progress) = self.series.get_mut(&series) {
             progress.head = progress.head.min(upto);
@@ -306,6 +311,7 @@ impl Sequencer {
     /// The progress of `series`, which is created if necessary.
     fn track(&mut self, series: Series) -> &mut Progress {
         if self.series.len() >= SERIES_MAX && !self.series.contains_key(&series) {
+            // The member table is not at hand here, so no origin counts as a member; see `make_room`.
             self.evict(|_| false);
         }
         self.series.entry(series).or_default()
@@ -321,6 +327,7 @@ impl Sequencer {
 
     /// Evicts a batch of series, by [`EvictionOrder`] and then oldest first.
     fn evict(&mut self, is_member: impl Fn(NameHash) -> bool) {
+        // The map is in ascending order, so the last insertion leaves each origin's newest started generation.
         let mut newest = BTreeMap::new();
         for (series, _) in self.series.iter().filter(|(_, progress)| progress.head > 0) {
             newest.insert(series.origin, series.generation);
@@ -401,12 +408,12 @@ impl Sequencer {
         last.find(|event| event.sequence > 0)
     }
 
-    /// Whether `series` cannot start because an earlier one is incomplete.
+    /// Whether `series` cannot start because an earlier one is incomplete. A series that has started is never blocked.
     pub fn is_blocked(&self, series: Series) -> bool {
         self.incomplete.range(series.earlier()).next().is_some() && self.head(series) == 0
     }
 
-    /// Whether later events are waiting for `series`.
+    /// Whether events that are available, in `series` or a later one, wait for the missing events of `series`.
     pub fn is_blocking(&self, series: Series) -> bool {
         self.waiting.contains(&series) || self.waiting.range(series.later()).next().is_some()
     }

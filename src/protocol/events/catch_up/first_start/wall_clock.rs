@@ -1,13 +1,21 @@
 //! Keeps a host that returns after a long absence from giving its old events to the members that have joined since.
 //!
-//! After a reboot, only the wall clock tells the ages of the stored events, and it may be wrong. A host therefore
-//! states those ages only to a *stranger*: a member that was missing from its last table. That alone proves nothing
-//! either, because a partition can hide a member. A stranger skips an event that these ages place before its first
-//! start. If it has rebooted too, it takes that start from its own wall clock.
+//! A member skips the events that are older than its first start, and learns their ages from the peer that sends
+//! them. Ages normally come from the monotonic clock, which a reboot resets. A rebooted host has only its wall clock
+//! to tell how old its stored events are. If that clock is wrong, a member could skip an event that it must deliver.
 //!
-//! The ages hold only for their recipient, which neither keeps them nor passes them on. It also ignores those of a
-//! member that it has saved itself, because a member that has left is missing from the tables although it is not
-//! new.
+//! A member therefore skips an event by the wall clock only if two independent signs show that it joined later:
+//!
+//! 1. The sender's wall clock places the event before the member's first start.
+//! 2. The two are *strangers*: neither is in the member table that the other saved in its last run.
+//!
+//! A wrong clock can fake the first sign, and a partition that hid the two from each other can fake the second. An
+//! event is skipped by mistake only if both happen together.
+//!
+//! Each side checks its own saved table. The sender's is not enough: an old member that had left the cluster for a
+//! while is missing from it, but that member's own table still has the sender.
+//!
+//! The second sign holds only for this pair of members, so the recipient neither keeps the ages nor passes them on.
 
 use std::time::Duration;
 
@@ -21,15 +29,17 @@ use crate::protocol::interface::saved::StoredAges;
 use crate::time::Instant;
 use crate::wire::{EventSpan, SeriesAges};
 
-/// Added to the sequence number of a wall-clock age on the wire. No event has such a number.
+/// Marks an age on the wire as a wall-clock age, by being added to its sequence number. No event has such a number.
 const WALL_CLOCK: u64 = SEQUENCE_MAX + 1;
 
 impl FirstStarts {
+    /// Whether `member` is missing from the table that this node saved in its last run.
     fn is_stranger(&self, member: NameHash) -> bool {
         self.peers.get(&member).is_none_or(|peer| !peer.was_saved)
     }
 
-    /// The wall-clock ages of `span` that `member` may use, in their wire form.
+    /// The wall-clock ages to send to `member` for the events in `span`, or none unless it is a stranger. Each pair
+    /// says that the events up to a (marked) sequence number are at least so many milliseconds old.
     pub(super) fn wall_clock_ages_for(
         &self,
         member: NameHash,
@@ -43,7 +53,7 @@ impl FirstStarts {
         checkpoints.map(|(upto, age_ms)| (WALL_CLOCK + upto, age_ms))
     }
 
-    /// The wall-clock ages in a message from `sender`, if this node may use them.
+    /// The wall-clock ages among those that `sender` has stated, or none unless it is a stranger.
     pub(super) fn wall_clock_ages_in(
         &self,
         stated: &SeriesAges,
@@ -63,20 +73,25 @@ impl FirstStarts {
 }
 
 impl UserEvents {
-    /// Restores the wall-clock ages. The heads must have been restored.
+    /// Restores the wall-clock ages. Call this after restoring the *heads*, the last event that this node has of each
+    /// series, because only the events up to a head get an age.
     pub fn restore_wall_clock_ages(&mut self, cx: &Context, stored: &StoredAges) {
+        // `wall_clock_member` is the time since this member's first start. If this host has rebooted, it is all that
+        // the member has to compare a sender's ages with.
         self.first_starts.local_by_wall_clock = stored
             .wall_clock_member
             .map(|age| Moment::before(cx.now, age));
 
-        // This node's own events may have expired here, and would then reach a new member as a gap.
-        let own = self
+        // This node's own events may have expired from the store, and their ages with them. A new member would still
+        // learn from the head that they existed, fail to fetch them, and report them as lost. They were all published
+        // before the downtime, so they are at least that old, and that age lets the new member skip them instead.
+        let own_heads = self
             .sequencer
             .marks()
             .filter(|head| head.origin == cx.local.hash);
-        let own = own.filter_map(|head| Some((head, stored.wall_clock_downtime?)));
+        let own_ages = own_heads.filter_map(|head| Some((head, stored.wall_clock_downtime?)));
 
-        for (event, age) in stored.wall_clock_events.iter().copied().chain(own) {
+        for (event, age) in stored.wall_clock_events.iter().copied().chain(own_ages) {
             if event.delivery == Delivery::AtLeastOnce && self.sequencer.has(&event) {
                 let ages = self.first_starts.wall_clock_ages.entry(Series::of(&event));
                 ages.or_default().note(event.sequence, age, cx.now);
