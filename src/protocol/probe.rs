@@ -2,7 +2,7 @@
 //!
 //! The [`schedule`] probes every member about once per period. Other subsystems send further
 //! probes, each with a [`Purpose`] that determines who handles the result. The prober only
-//! measures; `membership` decides what a missing ack means.
+//! measures; `membership` decides what a missing ack means. A *relay* is a member that pings a target for another.
 //!
 //! A probe stays [`pending`] after its timeout, so that a late ack still counts. A timeout that fires while this node
 //! itself is running late is *void*: the ack may be waiting in its socket. A missed probe counts as packet loss only

@@ -285,7 +285,7 @@ impl Label for MessageKind {
     const COUNT: usize = MessageKind::ALL.len();
 
     fn index(self) -> usize {
-        // The common kinds come first.
+        // The linear search is short, because `ALL` lists the common kinds first.
         let index = Self::ALL.iter().position(|&kind| kind == self);
         index.unwrap_or_default()
     }

@@ -1,9 +1,9 @@
 //! Anti-entropy: repairs the table differences that gossip leaves behind.
 //!
-//! Every ack carries the sender's table fingerprint. If it differs although both tables are *quiet* (unchanged for the
-//! time that an update needs to spread), or keeps differing, the [`initiator`] sends a salted [`digest`]. The
-//! [`responder`] answers with the difference, and the initiator completes the sync with a *delta*: the records that the
-//! responder lacks. Small syncs use UDP and fall back to TCP.
+//! Every ack carries a *fingerprint*, the hash of its sender's member table. If it differs although both tables are
+//! *quiet* (unchanged for the time that an update needs to spread), or keeps differing, the [`initiator`] sends a
+//! salted [`digest`]. The [`responder`] answers with the difference, and the initiator completes the sync with a
+//! *delta*: the records that the responder lacks. Small syncs use UDP and fall back to TCP.
 //!
 //! The digest and its answer also settle the *retention*, the time for which a table lists dead and left members.
 //! Members with different retentions would never have equal fingerprints.
@@ -50,7 +50,9 @@ pub use {responder::PARTIAL_DELTAS_MAX, responder::TABLES_SERVED_MAX};
 /// Initiates and serves table synchronisations.
 #[derive(Clone, Debug)]
 pub struct AntiEntropy {
+    /// Decides when to sync. Its `compared` records a comparison, and returns whether a sync must start now.
     trigger: SyncTrigger,
+    /// The running sync that this node has initiated.
     session: Option<Session>,
     batch_check: BatchCheck,
     /// The streams being served, with their start times.
@@ -99,6 +101,7 @@ impl AntiEntropy {
         }
 
         let fingerprint = gossip.fingerprint.0;
+        // Tables count as equal if one has merely dropped some dead or left members slightly before the other.
         let equal =
             fingerprint == cx.table.fingerprint() || cx.table.differs_by_age(cx.now, fingerprint);
         let comparison = if equal {
@@ -109,8 +112,8 @@ impl AntiEntropy {
             Comparison::Unsettled
         };
 
-        // A peer in another zone usually differs only by changes that are still on their way, and it gets the recent
-        // ones through its own probes.
+        // If gossip is routed by zone (`zone_rings`), a peer in another zone usually differs only by changes that are
+        // still on their way. It gets the recent ones through its own probes, so it is not sent them below.
         let is_in_flight = || {
             comparison == Comparison::Unsettled
                 && cx.table.zone_rings().is_some()
@@ -141,14 +144,14 @@ impl AntiEntropy {
         probe: &Probe,
         sender: &Sender,
     ) {
-        let asked = matches!(
+        let is_liveness_probe = matches!(
             probe.purpose,
             Purpose::Scheduled | Purpose::Suspicion | Purpose::Early | Purpose::Contact
         );
-        let known = cx
+        let is_known = cx
             .target(sender.member)
             .is_some_and(|target| target.generation == sender.generation);
-        if asked && !known && self.trigger.compared(cx.now, Comparison::Missed) {
+        if is_liveness_probe && !is_known && self.trigger.compared(cx.now, Comparison::Missed) {
             self.start(cx, prober, probe.target.member, Path::Streams);
         }
     }
@@ -226,6 +229,7 @@ fn record_hashes(cx: &Context) -> Vec<RecordHash> {
 /// A peer that states no retention would ignore it, and gets none.
 fn compare_retention(cx: &mut Context, extensions: &[Extension]) -> Option<RetentionClaim> {
     let theirs = extensions.iter().find_map(Extension::as_retention)?;
+    // No valid configuration exceeds this bound.
     if theirs.retention <= DEAD_RETENTION_MAX {
         cx.table.borrow_retention(cx.now, theirs);
     }

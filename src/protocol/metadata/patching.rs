@@ -50,8 +50,10 @@ impl Patcher {
         let member = announced.name.hash();
         let patch = attachment.patch.as_ref()?;
         let base = cx.metadata_of(member, announced.claim.process())?;
-        if member == cx.local.hash
-            || base.version >= announced.digest.version
+        let is_own_record = member == cx.local.hash;
+        let is_up_to_date = base.version >= announced.digest.version;
+        if is_own_record
+            || is_up_to_date
             || !patch.applies_to(base.version)
             || !self.fault_budget.wait(cx.now).is_zero()
         {
@@ -68,6 +70,7 @@ impl Patcher {
             return None;
         };
 
+        // `patch.apply` has verified the digest, so it is cached instead of being computed again.
         cx.keep_digest(member, announced.claim.process(), announced.digest);
         cx.emit(Event::MetadataPatched);
         let record = Record {
@@ -79,6 +82,7 @@ impl Patcher {
             record: record.into(),
             version: announced.version,
             age: announced.age,
+            // The member's remaining maintenance time stays as this node knows it.
             window_left: cx.window_left(member),
         })
     }

@@ -37,7 +37,8 @@ impl MetadataServer {
             cx.drop_for_limit(Queue::Pulls);
         }
 
-        // What does not fit into the record is sent ahead of it, in parts.
+        // Metadata that is too large even for a record on a stream is sent ahead in parts. `content` is then the whole
+        // of it, and the record holds only a stand-in. Otherwise `content` is empty.
         let (record, content) = update.map(|update| cx.pack(update)).unzip();
         let content = content.unwrap_or_default();
         let part = |part: &[u8]| Message::MetadataPart(part.to_vec().into());
@@ -58,6 +59,7 @@ impl MetadataServer {
 
 /// The record that `pull` asks for, if this node has that version of its metadata or a newer one.
 fn requested_update(cx: &Context, pull: &Pull) -> Option<RecordUpdate> {
+    // An entry that is not `listed` is the expired record of a dead or left member, which is no longer passed on.
     let entry = cx.table.get(pull.member).filter(|entry| entry.listed)?;
     let is_same_process = entry.record.claim.process() == (pull.generation, pull.node_id);
     let is_new_enough = entry.record.current_metadata()?.version >= pull.digest.version;

@@ -8,7 +8,8 @@
 //! therefore bounded whatever the size of the cluster and the number of failures.
 //!
 //! The *back-off factor* is 1 normally, and doubles while late acks show congestion. It multiplies the cost of probes.
-//! A *round* is the set of probes that a suspicion sends together.
+//! After a missed ack, the node investigates the member in *rounds* of probes that are sent together. These lead to a
+//! *verdict*, such as suspect or dead.
 
 use std::time::Duration;
 
@@ -21,8 +22,8 @@ use crate::time::{Instant, LeakyBucket};
 const RATE: u32 = 32;
 /// The capacity of the bucket in pings. It lets a node that was idle confirm many failures at once.
 pub const BURST: u32 = 704;
-/// The probes that verdicts need cost no more up to this back-off factor, which mere distance can cause. Above it,
-/// their cost is multiplied by the back-off factor divided by this value.
+/// The back-off factor that mere distance can cause. *Essential* probes, those of priority `Confirmation` and above,
+/// are spared that much: their cost is multiplied by the factor divided by this value, so by 1 at 4, and by 4 at 16.
 const TOLERATED_BACKOFF: u32 = 4;
 /// The limit of that multiplier. At least four such pings a second remain possible, so detection never stops.
 const ESSENTIAL_BACKOFF_MAX: u32 = 8;

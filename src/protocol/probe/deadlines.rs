@@ -1,8 +1,8 @@
 //! The times for which a probe waits for an ack, and for a relay.
 //!
 //! Both start from configured values, and grow with the measured round trips and under overload. A member's *path
-//! delay* is the part of its round trip that persists: the shorter of the last two independent samples. A long path
-//! raises it, but a single stall does not.
+//! delay* is the part of its round trip that persists: the shorter of the last two independent samples. Probes that
+//! were in flight together give only one such sample, so a long path raises the delay, but a single stall does not.
 
 use std::time::Duration;
 

@@ -1,8 +1,11 @@
 //! Tests on request, as for `rumord doctor`, whether UDP and TCP work in both directions between this node and the
 //! members.
 //!
-//! Each probe answers one [`Inquiry`]. The reverse direction is tested by a *call-back*: this node sends a request for
-//! an indirect probe, a *ping-req*, that names this node itself as the target, and the member pings it over UDP or TCP.
+//! Each probe answers one [`Inquiry`], and a few *rounds* of probes allow for lost packets.
+//!
+//! The reverse direction is tested by a *call-back*: this node sends a request for an indirect probe, a *ping-req*,
+//! that names this node itself as the target. The member pings it over UDP or TCP, and reports success with a *relayed
+//! ack*, or a missed UDP ping with a *nack*.
 
 pub(super) mod findings;
 pub(super) mod shared_settings;
@@ -43,8 +46,8 @@ impl Prober {
     /// Runs the next round of the diagnosis, or ends it.
     pub fn on_diagnosis_timer(&mut self, cx: &mut Context, piggyback: &mut Piggyback) {
         let largest = u16::try_from(cx.datagram_budget()).unwrap_or(u16::MAX);
-        for (member, asked) in self.diagnosis.next_round(largest) {
-            self.send_inquiry(cx, piggyback, member, asked);
+        for (member, inquiry) in self.diagnosis.next_round(largest) {
+            self.send_inquiry(cx, piggyback, member, inquiry);
         }
 
         if !self.finish_diagnosis(cx) {
@@ -57,10 +60,10 @@ impl Prober {
         cx: &mut Context,
         piggyback: &mut Piggyback,
         member: NameHash,
-        asked: Inquiry,
+        inquiry: Inquiry,
     ) {
-        let purpose = Purpose::Diagnosis(asked);
-        match asked {
+        let purpose = Purpose::Diagnosis(inquiry);
+        match inquiry {
             Inquiry::Datagram | Inquiry::Largest | Inquiry::Sized(_) => {
                 self.ping(cx, piggyback, member, purpose)
             }
@@ -68,7 +71,7 @@ impl Prober {
                 self.ping_over_tcp_for(cx, piggyback, member, purpose)
             }
             Inquiry::Back | Inquiry::BackByStream => {
-                self.request_call_back(cx, piggyback, member, asked)
+                self.request_call_back(cx, piggyback, member, inquiry)
             }
         }
     }
@@ -79,7 +82,7 @@ impl Prober {
         cx: &mut Context,
         piggyback: &mut Piggyback,
         member: NameHash,
-        asked: Inquiry,
+        inquiry: Inquiry,
     ) {
         let own = cx.target(cx.local.hash);
         let (Some(to), Some(target), Some(own)) = (cx.address_of(member), cx.target(member), own)
@@ -87,16 +90,17 @@ impl Prober {
             return;
         };
 
-        let purpose = Purpose::Diagnosis(asked);
+        let purpose = Purpose::Diagnosis(inquiry);
         let timeout = relay_timeout(cx, member);
         let Some(seq) = self.open_probe(cx, target, purpose, purpose.priority(), timeout) else {
             return;
         };
 
+        // This extension asks the member to ping over TCP. The gossip leaves room for it.
         let mark = Extension::mark(Extension::BY_STREAM);
         let budget = cx.datagram_budget() - mark.encoded_bytes();
         let mut gossip = piggyback.build(cx, member, budget, Fill::Updates);
-        if asked == Inquiry::BackByStream {
+        if inquiry == Inquiry::BackByStream {
             gossip.extensions.push(mark);
         }
 
@@ -111,7 +115,7 @@ impl Prober {
 
     /// Records the ack of a diagnostic probe.
     pub(super) fn record_finding(&mut self, cx: &Context, probe: &Probe) {
-        let Purpose::Diagnosis(asked) = probe.purpose else {
+        let Purpose::Diagnosis(inquiry) = probe.purpose else {
             return;
         };
         let round_trip = cx.now.since(probe.sent_at);
@@ -119,7 +123,7 @@ impl Prober {
             return;
         };
 
-        match asked {
+        match inquiry {
             Inquiry::Datagram => {
                 let shortest = findings
                     .datagram
@@ -140,7 +144,7 @@ impl Prober {
         }
     }
 
-    /// Records the settings on an ack that came over TCP.
+    /// Records the settings on an ack that came over TCP. These are the ones that should be equal on all members.
     pub fn record_settings(&mut self, ack: &Ack) {
         if let Some(findings) = self.diagnosis.of(ack.sender.member)
             && let Some(settings) = SharedSettings::in_ack(ack)
@@ -151,14 +155,14 @@ impl Prober {
 
     /// Handles the confirmation of a call-back. Returns `false` if `ack` is something else.
     pub(super) fn on_call_back_ack(&mut self, cx: &mut Context, ack: &RelayedAck) -> bool {
-        let Some(asked) = self.pending_call_back(ack.seq, ack.sender.member) else {
+        let Some(inquiry) = self.pending_call_back(ack.seq, ack.sender.member) else {
             return false;
         };
         self.close_probe(cx, ack.seq);
         cx.observe_sender(&ack.sender);
 
         if let Some(findings) = self.diagnosis.of(ack.sender.member) {
-            match asked {
+            match inquiry {
                 Inquiry::BackByStream => {
                     // Only the extension proves that the member used TCP. One that does not know it pings over UDP.
                     findings.back_by_stream |= ack.extensions.has(Extension::BY_STREAM)
@@ -174,26 +178,27 @@ impl Prober {
     /// Handles a failed call-back, which a later round retries. Returns `false` if `nack` is
     /// something else.
     pub(super) fn on_call_back_nack(&self, cx: &mut Context, nack: &Nack) -> bool {
-        let asked = self.pending_call_back(nack.seq, nack.sender.member);
-        if asked.is_some() {
+        let inquiry = self.pending_call_back(nack.seq, nack.sender.member);
+        if inquiry.is_some() {
             cx.observe_sender(&nack.sender);
         }
-        asked.is_some()
+        inquiry.is_some()
     }
 
     fn pending_call_back(&self, seq: ProbeSeq, member: NameHash) -> Option<Inquiry> {
         let probe = self.pending.get(seq)?;
         match probe.purpose {
-            Purpose::Diagnosis(asked @ (Inquiry::Back | Inquiry::BackByStream))
+            Purpose::Diagnosis(inquiry @ (Inquiry::Back | Inquiry::BackByStream))
                 if probe.target.member == member =>
             {
-                Some(asked)
+                Some(inquiry)
             }
             _ => None,
         }
     }
 
-    /// Pings a member over TCP at its own request.
+    /// Pings the member `asker` over TCP at its own request. The confirmation will go to the address `requester`, under
+    /// the request's number `seq`.
     pub(super) fn call_back(
         &mut self,
         cx: &mut Context,

@@ -172,10 +172,12 @@ impl Prober {
 }
 
 /// Whether this node serves `request`. The requester and the target must be listed peers, in their current
-/// generations. They may be the same member, testing whether it can be reached.
+/// generations, which change with each restart. They may be the same member, testing whether it can be reached. A node
+/// that `is_silent` has yielded its name to another process, and serves nothing.
 pub fn may_relay(cx: &Context, request: &PingReq) -> bool {
     let is_peer = |named: Target| {
         let entry = cx.table.get(named.member);
+        // A member is `listed` until its dead or left record expires, and forgotten once an operator has removed it.
         let listed = entry.is_some_and(|entry| entry.listed && !entry.is_forgotten());
         listed && cx.target(named.member) == Some(named) && named.member != cx.local.hash
     };
@@ -196,11 +198,13 @@ pub(super) fn build_relayed_ack(cx: &Context, seq: ProbeSeq) -> RelayedAck {
     }
 }
 
-/// Informs `requester` that `member` has not answered, unless it has announced a restart.
-pub fn send_nack(cx: &mut Context, requester: SocketAddr, asked: ProbeSeq, member: NameHash) {
+/// Informs `requester` that `member` has not answered, unless the member has announced a restart. `seq` is the number
+/// of the request.
+pub fn send_nack(cx: &mut Context, requester: SocketAddr, seq: ProbeSeq, member: NameHash) {
     if !cx.is_restarting(member) {
+        // This is the share of its own probes that this node expects to miss. A recent stall raises it to the floor.
         let miss_rate = cx.loss.share().max(cx.health.miss_floor(cx.now));
-        let nack = build_nack(cx, asked, member, miss_rate);
+        let nack = build_nack(cx, seq, member, miss_rate);
         cx.send(requester, &Message::Nack(nack));
     }
 }

@@ -4,7 +4,7 @@
 //! evidence. This module feeds it, sends the probes that it asks for, and gossips its findings.
 //!
 //! A miss is *validated* once the member proves to have been alive at the time. Its weight is its *phi*: -log10 of the
-//! general miss rate.
+//! general miss rate. At a rate of 1 % a miss weighs 2, and at 10 % only 1, because chance explains it more easily.
 
 pub(super) mod paths;
 
@@ -26,8 +26,8 @@ use crate::wire::{Ack, Age, EXTENSIONS_MAX, Extension, List, Message, Unreached,
 
 /// The maximum number of path probes per period. This keeps the cost constant however many paths are broken.
 const PROBES_PER_PERIOD: usize = 2;
-/// The minimum assumed miss rate. The estimate lags by dozens of probes, and a sudden rise in
-/// general loss must not look like a blocked path.
+/// The minimum miss rate that is assumed for small datagrams. The estimate lags by dozens of probes, and a sudden rise
+/// in general loss must not look like a blocked path.
 const LOSS_MIN: f64 = 0.2;
 /// The time for which a member is probed after it reports this node as unreachable. It equals the lifetime of that
 /// report.
@@ -47,7 +47,7 @@ impl Prober {
         self.paths.misses(member, Way::Streams) > 0
     }
 
-    /// Records a probe that timed out, unless this node's own delay may be the cause.
+    /// Records a probe that timed out. The caller has ruled out this node's own delay as the cause.
     pub(super) fn record_path_miss(
         &mut self,
         cx: &mut Context,
@@ -62,6 +62,7 @@ impl Prober {
             return;
         }
 
+        // The floor is high shortly after this node has stalled, so that its misses then weigh little.
         let share = self.paths.loss().max(cx.health.miss_floor(cx.now));
         let weight = match way {
             Way::Datagrams => context::miss_phi(share.max(LOSS_MIN)),
@@ -98,7 +99,9 @@ impl Prober {
     ) {
         self.tcp_fallback.on_ack(member);
 
-        // A congested network also loses datagrams while TCP gets through, and must not get more streams.
+        // Any ack over UDP selects UDP. An ack over TCP selects TCP only if UDP keeps failing without congestion, which
+        // a back-off factor above 1 would show. A congested network also loses datagrams while TCP gets through, and
+        // must not get more streams.
         let is_udp_failing = || {
             self.paths.misses(member, Way::Datagrams) >= MISSES_FOR_TCP && cx.backoff.factor() == 1
         };
@@ -176,6 +179,7 @@ impl Prober {
         piggyback: &mut Piggyback,
         member: NameHash,
     ) {
+        // The mode that models plain SWIM allows no extra probes, because they would carry extra gossip.
         let may_probe = cx.config.spreading != Spreading::Infection;
         if may_probe && self.paths.take_large_turn(cx.now, member) {
             self.ping(cx, piggyback, member, Purpose::Path { large: true });
@@ -204,8 +208,8 @@ impl Prober {
         self.report_paths(cx, &mut piggyback.gossip);
     }
 
-    /// Schedules probes of the members that report this node as unreachable, so that they learn
-    /// whether the reverse direction works.
+    /// Schedules probes of the members that report this node as unreachable, so that they learn whether the reverse
+    /// direction works. A *reach report* is the list of blocked paths that a member, its `observer`, gossips.
     fn probe_complainers(&mut self, cx: &Context, gossip: &mut Disseminator) {
         gossip.sweep_reports(cx);
         let own = cx.local.hash;
@@ -251,8 +255,8 @@ impl Prober {
     }
 }
 
-/// Whether the probed generation is still active. [`Spreading::Infection`] allows no follow-up probes, because they
-/// would carry extra gossip.
+/// Whether the probed process is still an active member. The mode [`Spreading::Infection`] models plain SWIM, and
+/// allows no follow-up probes, because they would carry extra gossip.
 fn is_monitored(cx: &Context, probe: &Probe) -> bool {
     let member = probe.target.member;
     cx.target(member) == Some(probe.target)
@@ -282,9 +286,9 @@ pub(super) fn pad_ack(cx: &Context, ping: &wire::Ping, ack: &mut Ack, budget: us
         let bytes = wire::encode(cx.cluster, &Message::Ack(ack.clone())).len();
 
         // Counting the bytes beyond the budget as used keeps the padding within it.
-        let spare = cx.datagram_budget() - budget.min(cx.datagram_budget());
+        let beyond_budget = cx.datagram_budget() - budget.min(cx.datagram_budget());
         let extensions = std::mem::take(&mut ack.gossip.extensions);
-        ack.gossip.extensions = padded(cx, extensions, bytes + spare);
+        ack.gossip.extensions = padded(cx, extensions, bytes + beyond_budget);
     }
 }
 
@@ -315,6 +319,7 @@ fn way_of(purpose: Purpose) -> Option<Way> {
     }
 }
 
+/// The entry for a blocked path in this node's report, and the time since which any traffic on it is blocked.
 fn unreached((subject, blocked): (NameHash, Blocked)) -> (Unreached, Instant) {
     let [datagrams, large, streams] = blocked.since;
     let since = [datagrams, large, streams].into_iter().flatten().min();
@@ -327,6 +332,7 @@ fn unreached((subject, blocked): (NameHash, Blocked)) -> (Unreached, Instant) {
             streams_pass: blocked.streams_pass,
             heard: blocked.heard,
         },
+        // The age is computed from that time when the report is sent.
         age: Age(0),
     };
     (entry, since.unwrap_or_default())

@@ -17,14 +17,14 @@ pub const PROBES_MAX: usize = 4096;
 /// The reason for a probe, which determines how its result is handled.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Purpose {
-    /// A regular probe for failure detection. A miss opens a suspicion.
+    /// A regular probe for failure detection. A miss opens a *suspicion*, in which further probes test the member.
     Scheduled,
     /// A follow-up ping during a suspicion.
     Suspicion,
-    /// An indirect probe through `relay`.
+    /// An indirect probe: this node has sent `relay` a *ping-req*, which asks it to ping the target.
     Relayed {
         relay: NameHash,
-        /// Whether the relay has sent a nack. A late ack may still follow.
+        /// Whether the relay has sent a *nack*, its report that the target is silent. A late ack may still follow.
         nacked: bool,
     },
     /// A ping over TCP.
@@ -77,7 +77,8 @@ pub enum Purpose {
     Leave,
     /// A ping that announces its restart.
     Restart,
-    /// A ping that carries tombstones, up to the one with this serial number.
+    /// A ping that carries tombstones, the records of members that an operator has removed, up to the one with this
+    /// serial number.
     Forget(u64),
 }
 
@@ -116,8 +117,8 @@ impl Purpose {
         )
     }
 
-    /// Whether the ping is repeated over TCP if UDP does not reach its target. A miss of these pings opens no
-    /// suspicion, which would try TCP by itself.
+    /// Whether the ping is repeated over TCP if UDP does not reach its target. A suspicion tries TCP by itself, but a
+    /// miss of these pings opens none.
     pub const fn falls_back_to_tcp(self) -> bool {
         matches!(
             self,
@@ -129,8 +130,8 @@ impl Purpose {
         )
     }
 
-    /// Whether the result feeds the loss estimate. Probes for others or of dead members do not, since a miss counts
-    /// only once its target proves to be alive, and their results would skew the estimate.
+    /// Whether the result feeds the loss estimate. An ack counts at once, but a miss only after its target has proved
+    /// to be alive. Probes for others or of dead members may never get that proof, and would skew the estimate.
     #[must_use]
     pub const fn measures_loss(self) -> bool {
         matches!(

@@ -21,7 +21,8 @@ use crate::wire;
 use crate::wire::{Ack, Extension, Gossip, Message, Ping, ProbeSeq, Target, Update, WrongTarget};
 
 /// One ping in this many carries the wall clock, from which its receiver estimates clock skew. The schedule repeats
-/// after nine pings, which is no multiple of this, so every member that this node regularly probes gets its turn.
+/// after nine pings, eight to fixed members and one to a random one. Nine shares no factor with this number, so the
+/// clock goes to each of them in turn.
 const CLOCK_PINGS: u32 = 4;
 /// The maximum size of a [`WrongTarget`] message without its record.
 const WRONG_TARGET_FIXED_BYTES: usize = 48;
@@ -126,7 +127,7 @@ impl Prober {
         }
 
         // A member answers all its queued pings when a stall ends. Those acks can overtake each other, so this
-        // probe may already have been counted as lost.
+        // probe may already have been counted as lost, which is now undone.
         if probe.is_lost && may_have_stalled(cx, probe) {
             cx.loss.retract();
         }
@@ -146,7 +147,8 @@ impl Prober {
         }
     }
 
-    /// Counts the unanswered probes sent before `asked_at` as lost, since `member` was alive then.
+    /// Counts as lost the missed probes of `member` from before `asked_at`. It has answered a probe sent at that time,
+    /// so it was alive, and the network must have dropped them.
     pub fn count_losses(&mut self, cx: &mut Context, member: NameHash, asked_at: Instant) {
         let lost = cx
             .target(member)
@@ -197,6 +199,7 @@ pub(super) fn build_ping(
     purpose: Purpose,
     budget: usize,
 ) -> Ping {
+    // Only scheduled pings also carry heartbeats, because their rate is steady.
     let fill = match purpose {
         Purpose::Scheduled => Fill::Heartbeats,
         _ => Fill::Updates,

@@ -38,7 +38,7 @@ const DISTRUST_PERIODS: u32 = RINGS as u32;
 
 impl Prober {
     /// Sends the probe of this period, if the schedule has one. Slots rely on other observers, so an
-    /// isolated node goes round all members itself.
+    /// isolated node, which has lost contact with all members, goes round all of them itself.
     pub fn on_period(&mut self, cx: &mut Context, piggyback: &mut Piggyback, is_isolated: bool) {
         let schedule = if is_isolated {
             Schedule::RoundRobin
@@ -72,6 +72,8 @@ impl Prober {
         // Every node draws with this probability, so the rate does not grow with the cluster.
         let share = CONTACTS_PER_PERIOD / cx.table.size() as f64;
         if cx.rngs.contact.random::<f64>() < share {
+            // The members that died last are the most likely to be running. `favour_latest` therefore draws one from
+            // the whole list, and one more from each of a few prefixes that hold only the latest.
             let mut dead = cx.table.dead().to_vec();
             dead.sort_by_cached_key(|&member| {
                 Reverse(cx.table.get(member).map(|entry| entry.since))
@@ -116,8 +118,8 @@ impl Prober {
         }
     }
 
-    /// Stops relying on a current or recent suspect as an observer. Often only the refutation
-    /// arrives, recognisable by its higher incarnation.
+    /// Stops relying on a current or recent suspect as an observer. A member refutes a suspicion by raising its
+    /// incarnation number. Often only that refutation arrives here, so a higher number also marks a recent suspect.
     fn distrust_suspect(&mut self, cx: &mut Context, member: NameHash, change: &Change) {
         let after = change.after;
         let was_suspect = |before: StatusClaim| {
@@ -125,6 +127,7 @@ impl Prober {
             before.process() == after.process() && (refuted || before.status == Status::Suspect)
         };
         let until = if after.status == Status::Suspect {
+            // The change that ends the suspicion replaces this time, in the next branch.
             Instant::FAR_FUTURE
         } else if change.before.is_some_and(was_suspect) {
             cx.now + DISTRUST_PERIODS * cx.config.probe_period
@@ -140,6 +143,7 @@ impl Prober {
     /// Sends the slotted probes that are due.
     pub fn on_slot(&mut self, cx: &mut Context, piggyback: &mut Piggyback) {
         while let Some(member) = self.take_due_slot(cx) {
+            // A node that is not ready to probe still takes its slots, so that they do not stay due.
             if cx.run_state == RunState::Ready {
                 self.ping(cx, piggyback, member, Purpose::Scheduled);
             }

@@ -62,6 +62,7 @@ impl Skew {
     /// Records a sample from the low 16 bits of both clocks' seconds. Returns how far `theirs` is
     /// ahead.
     pub fn sample(&mut self, now: Instant, member: NameHash, theirs: u16, own: u16) -> i32 {
+        // Read as a signed number, the wrapping difference is right for skews of up to nine hours.
         let ahead = i32::from(theirs.wrapping_sub(own) as i16);
         let held = self.clocks.iter().position(|clock| clock.member == member);
         let before = held.map(|place| self.clocks.remove(place));
@@ -96,8 +97,8 @@ impl Skew {
         self.seconds = 0;
     }
 
-    /// The seconds by which the local clock is ahead of the median of all clocks. With two middle values the farther
-    /// one counts, since either half may be right, and both should warn.
+    /// The seconds by which the local clock is ahead of the median of all clocks. Of two middle values, the one farther
+    /// from the local clock counts. If half of the clocks are a minute off, either half may be right, so both warn.
     #[must_use]
     pub fn seconds(&self) -> i32 {
         self.seconds
@@ -113,6 +114,7 @@ impl Skew {
         let low = ahead[(ahead.len() - 1) / 2];
         let high = ahead[ahead.len() / 2];
         let middle = if high.abs() >= low.abs() { high } else { low };
+        // The samples say how far the other clocks are ahead, so the local skew has the opposite sign.
         -middle
     }
 

@@ -43,6 +43,8 @@ type Key = (u64, NameHash);
 #[derive(Clone, Debug)]
 struct Recipient {
     name: NodeName,
+    /// Its generation when the query began. A restart changes that, and makes the recipient unreachable. It is 0 for an
+    /// unknown member, which is unreachable too.
     generation: Generation,
     has_acked: bool,
     /// Whether its result is too large for a datagram, and must be fetched over TCP.
@@ -150,7 +152,9 @@ impl Origin {
 
     /// The request for this node itself, if it is a recipient.
     pub(super) fn local_request(&self, cx: &Context, id: u64) -> Option<QueryRequest> {
-        self.request(cx, (id, cx.local.hash), true)
+        // The local result crosses no network, so it needs no push credit.
+        let may_push = true;
+        self.request(cx, (id, cx.local.hash), may_push)
     }
 
     /// Handles a recipient's ack or result. Duplicates are ignored.
@@ -264,6 +268,7 @@ impl Origin {
         }
     }
 
+    /// Queues the recipients whose retry is due. All enter the UDP queue, and `send` passes on those that need TCP.
     fn queue_retries(&mut self, cx: &Context) {
         while let Some(&(at, key @ (id, member))) = self.retries.first()
             && at <= cx.now
@@ -409,6 +414,7 @@ fn take_turn(
         .iter_mut()
         .map(|(&id, query)| (id, queue(query)))
         .filter(|(_, queue)| !queue.is_empty())
+        // `false` sorts first, so the ids above `turn` come before the others.
         .min_by_key(|&(id, _)| (id <= *turn, id))?;
     *turn = id;
     Some((id, queue.pop_front()?))

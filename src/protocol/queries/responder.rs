@@ -43,6 +43,7 @@ pub struct Responder {
     is_enabled: bool,
     /// In order of arrival.
     cache: Vec<Entry>,
+    /// Remembers which queries have arrived, even after the cache has dropped them.
     received: ReplayFilter,
 }
 
@@ -52,8 +53,12 @@ impl Responder {
         self.is_enabled = true;
     }
 
-    /// Returns the reply to `request`. There is none if the request is for another generation, if this node has yielded
-    /// its name, or if the origin is unknown; an origin that has just joined succeeds with a retry.
+    /// Returns the reply to `request`. There is none in these cases:
+    ///
+    /// - The request is for another member, or for another generation of this one, such as that before a restart.
+    /// - This node `is_silent`: it has yielded its name to another process.
+    /// - The origin is unknown in that generation, or an operator has removed it. An origin that has just joined
+    ///   succeeds with a retry.
     pub(super) fn on_request(
         &mut self,
         cx: &mut Context,
@@ -134,7 +139,8 @@ impl Responder {
         entry.may_push.then(|| entry.status.clone())
     }
 
-    /// Counts a transmission of the query's result, and returns whether UDP may still carry it.
+    /// Counts a transmission of the query's result, and returns whether UDP may still carry it. A query that is still
+    /// running or is not cached has no result, so its short status is always admitted.
     pub(super) fn admit_udp(&mut self, header: QueryHeader) -> bool {
         self.entry(header)
             .filter(|entry| !entry.is_running())
@@ -155,6 +161,7 @@ impl Responder {
             .rfind(|entry| entry.status.header == header)
     }
 
+    /// Adds `entry`. A full cache drops its oldest finished query. It has one, as `RUNNING_MAX < CACHED_MAX`.
     fn insert(&mut self, entry: Entry) {
         if self.cache.len() >= CACHED_MAX
             && let Some(oldest) = self.cache.iter().position(|entry| !entry.is_running())

@@ -1,9 +1,9 @@
 //! Finds out whether every alive member has all that this node had at an earlier time.
 //!
-//! The tables of a busy cluster are never all equal. This node therefore notes how far each record
-//! has come, and asks the members over TCP. A question lists only the records that have changed here
-//! since, and covers the others by their fingerprint. A member that shows this node's current
-//! fingerprint need not be asked.
+//! The member tables of a busy cluster are never all equal. This node therefore takes a *checkpoint*, which notes the
+//! status and metadata version of each record, and asks the members over TCP whether they have come at least that far.
+//! A question lists only the records that have changed here since, and covers the others by their *fingerprint*, the
+//! sum of their hashes. A member that shows this node's current fingerprint need not be asked.
 //!
 //! A *mark* is the caller's number for a state of the table, and grows with it. A *round* checks one mark, and asks
 //! the members that have not confirmed it in repeated *passes*.
@@ -20,8 +20,8 @@ use crate::wire::{
     CHECKPOINT_MEMBERS_MAX, Checkpoint, Fingerprint, Message, Progress, Sender, Target,
 };
 
-/// A round asks nobody unless the table still changes this long after its start. A quiet table needs no questions,
-/// because members gossip which of them hold it.
+/// A round asks nobody unless the table still changes this long after its start. A quiet table needs no questions:
+/// members gossip which of them hold it, and the caller waits for that too, with `Command::AwaitAgreement`.
 const BUSY_AFTER: Duration = Duration::from_secs(1);
 /// The time for which a round outlasts its wait, so that a polling caller can continue it.
 const LINGER: Duration = Duration::from_secs(2);
@@ -29,7 +29,7 @@ const LINGER: Duration = Duration::from_secs(2);
 const ASKED_MAX: usize = 16;
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The waits for checkpoints. One round runs at a time, and serves all that began before it.
+/// The waits for checkpoints. One round runs at a time, and serves the waits for its mark and all lower ones.
 #[derive(Clone, Debug, Default)]
 pub struct Checkpoints {
     /// The highest mark that is awaited, and the end of the last wait.
@@ -75,7 +75,7 @@ impl Checkpoints {
         names
     }
 
-    /// Begins the next pass of questions.
+    /// Begins the next pass of questions. Drops the round once nobody waits for it, or while this node is cut off.
     pub fn on_period(&mut self, cx: &mut Context, is_connected: bool) {
         self.wanted.take_if(|(_, until)| *until < cx.now);
         let Some((mark, _)) = self.wanted.filter(|_| is_connected) else {
@@ -84,6 +84,8 @@ impl Checkpoints {
         };
 
         let round = self.round.get_or_insert_with(|| Round::new(cx, mark));
+        // The table is quiet. Unless it changes again, the round stays idle until the wait expires and it is dropped
+        // above.
         if cx.table.changed_at() < round.began + BUSY_AFTER {
             return;
         }
@@ -164,11 +166,13 @@ impl Round {
             .filter(|[old, new]| old != new)
             .filter_map(|[old, new]| {
                 let (&member, _) = old.or(new)?;
-                // No progress is demanded for a record that was added or has expired meanwhile. It is named only so
-                // that both sides leave it out of the fingerprint.
-                let least = new.and(old).map(|(_, &least)| least);
-                Some((member, least))
+                // A record that is in both tables must have reached its old state. Nothing is required for one that was
+                // added or has expired meanwhile. It is named only so that both sides leave it out of the fingerprint.
+                let required = new.and(old).map(|(_, &at_start)| at_start);
+                Some((member, required))
             })
+            // The list must fit into a frame. Records beyond the limit stay in the fingerprint, which is stricter: a
+            // member then confirms only if it has exactly their current state.
             .take(CHECKPOINT_MEMBERS_MAX)
             .collect();
 
@@ -179,14 +183,17 @@ impl Round {
     }
 }
 
-/// Answers a question if this node's table has reached the checkpoint.
+/// Confirms a question if this node's table has reached the checkpoint. Otherwise the answer is empty, and a later pass
+/// asks again.
 pub fn answer_checkpoint(cx: &mut Context, stream: StreamId, checkpoint: &Checkpoint) {
+    // `least` is the state that the question requires, and `held` is this node's.
     let has_reached = |member, least: Progress| {
         let Some(entry) = cx.table.get(member) else {
             return false;
         };
         let held = progress(&entry.record);
-        // Metadata versions can be compared only within one process.
+        // A version counts only within one process, so it is ignored if the member has restarted since. It is also
+        // ignored if an operator has removed the member, because a `forgotten` record has no metadata.
         let is_replaced = held.claim.forgotten || held.claim.process() != least.claim.process();
         held.claim >= least.claim && (is_replaced || held.version >= least.version)
     };

@@ -3,6 +3,9 @@
 //! The initiator sends a *digest* of its table, and the peer answers with the *difference*. The initiator then sends
 //! *deltas* with the records that the peer lacks and the ids of those that it wants itself. A sync starts over UDP,
 //! and moves to TCP if its messages are large or get no answer.
+//!
+//! A `Session` holds the running sync, and counts as `moved` the records that have changed either table. Each request
+//! has a random id, its `Ask`, which the reply echoes.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -99,11 +102,11 @@ impl AntiEntropy {
         };
 
         let stream = (path == Path::Streams).then(|| cx.new_exchange_id());
-        let granted = self
+        let is_within_request_limit = self
             .session
             .as_mut()
             .is_some_and(|session| session.ask(ask, stream));
-        if !granted {
+        if !is_within_request_limit {
             return self.abandon(cx, prober);
         }
 
@@ -128,7 +131,8 @@ impl AntiEntropy {
             round_trip > Some(5 * cx.config.probe_period)
         });
 
-        // An ack that a paused peer sent late must not block all syncs for minutes.
+        // One late ack from a paused peer can inflate the mean. Only one sync runs at a time, so an uncapped timeout
+        // could block all syncs for minutes.
         let round_trip = round_trip.map(|mean| mean.min(cx.config.probe_period));
         // Under congestion, the estimated queueing delay is added with a margin.
         let patience = session.patience(round_trip) + 2 * cx.backoff.delay();
@@ -308,7 +312,9 @@ impl AntiEntropy {
             if let Some(parts) = filled.few(DATAGRAMS_MAX) {
                 for part in parts {
                     let ask = Ask(cx.rngs.exchange.next_u32());
-                    let delta = self.delta(cx, salt, ask, part, true);
+                    // Each datagram is a complete request, with an answer of its own.
+                    let is_last = true;
+                    let delta = self.delta(cx, salt, ask, part, is_last);
                     self.send_request(cx, prober, ask, Path::Datagrams, &[delta]);
                 }
                 return;

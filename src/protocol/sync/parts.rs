@@ -1,4 +1,7 @@
 //! Splits records, ids and buckets over datagrams or stream frames.
+//!
+//! These are what two members exchange to repair their tables. An *id* is a short hash that names a record, and a
+//! *bucket* lists the ids in one section of a table.
 
 use crate::protocol::context::Context;
 use crate::wire::{self, Bucket, List, RecordUpdate, ShortId, Table};
@@ -82,6 +85,7 @@ impl Parts {
     }
 
     pub(super) fn put_record(&mut self, record: RecordUpdate) {
+        // `update_bytes` takes an `Update`. Wrapping the record and taking it out again saves a clone.
         let update = wire::Update::Record(record);
         let bytes = wire::update_bytes(&update);
         if let wire::Update::Record(record) = update {
@@ -100,7 +104,7 @@ impl Parts {
     }
 }
 
-/// All records except expired tombstones, split into frames for a joining node.
+/// All records except the expired ones of dead and left members, split into frames for a joining node.
 pub fn table_frames(cx: &Context) -> Vec<Table> {
     let mut parts = Parts::for_frames();
     for (_, entry) in cx.table.iter().filter(|(_, entry)| entry.listed) {

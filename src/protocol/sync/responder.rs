@@ -31,8 +31,11 @@ pub const HASHED_PER_SECOND: u32 = 2_000_000;
 struct Answer {
     /// The number of the initiator's records that changed this node's table.
     adopted: u32,
+    /// For a large table: the sections whose sums differ, each with the ids of this node's records in it.
     buckets: Vec<Bucket>,
+    /// The ids of the records that this node lacks.
     wanted: Vec<ShortId>,
+    /// The members whose records the initiator lacks.
     records: Vec<NameHash>,
     /// The time for which this node lists dead and left members, if the initiator's is shorter.
     retention: Option<RetentionClaim>,
@@ -50,6 +53,7 @@ struct DatagramRequest {
 /// The fields that all parts of a reply are built from.
 #[derive(Clone, Copy, Debug)]
 struct Heading {
+    /// The id of the request.
     ask: Ask,
     cookie: Cookie,
     adopted: u32,
@@ -58,8 +62,9 @@ struct Heading {
 
 impl AntiEntropy {
     /// Answers a digest with the difference between the tables.
-    pub fn on_digest(&mut self, cx: &mut Context, asked: RequestSource, digest: &Digest) {
-        if !self.may_answer(cx, asked, true) {
+    pub fn on_digest(&mut self, cx: &mut Context, source: RequestSource, digest: &Digest) {
+        let is_hashed = true;
+        if !self.may_answer(cx, source, is_hashed) {
             return;
         }
         cx.observe_sender(&digest.sender);
@@ -84,15 +89,15 @@ impl AntiEntropy {
         };
 
         let asker = digest.sender.member;
-        self.send_difference(cx, asked, asker, digest.ask, digest.cookie, answer);
+        self.send_difference(cx, source, asker, digest.ask, digest.cookie, answer);
     }
 
     /// Whether `delta` is within the limits. If so, merge its records and call
     /// [`Self::answer_delta`].
-    pub fn accept_delta(&mut self, cx: &mut Context, asked: RequestSource, delta: &Delta) -> bool {
+    pub fn accept_delta(&mut self, cx: &mut Context, source: RequestSource, delta: &Delta) -> bool {
         // A delta of several frames is answered only once, so the limits apply to its last frame.
-        let partial = matches!(asked, RequestSource::Stream(_)) && !delta.last;
-        partial || self.may_answer(cx, asked, !delta.wanted.is_empty())
+        let partial = matches!(source, RequestSource::Stream(_)) && !delta.last;
+        partial || self.may_answer(cx, source, !delta.wanted.is_empty())
     }
 
     /// Sends the records that a complete delta requests. `adopted` of this frame's records changed
@@ -100,13 +105,14 @@ impl AntiEntropy {
     pub fn answer_delta(
         &mut self,
         cx: &mut Context,
-        asked: RequestSource,
+        source: RequestSource,
         delta: &Delta,
         mut adopted: usize,
     ) {
-        if let RequestSource::Stream(stream) = asked {
+        if let RequestSource::Stream(stream) = source {
             adopted += self.partial_deltas.remove(&stream).unwrap_or_default();
             if !delta.last {
+                // Only the count for the final reply is kept here. The records are already merged, even at the limit.
                 if self.partial_deltas.len() < PARTIAL_DELTAS_MAX {
                     self.partial_deltas.insert(stream, adopted);
                 } else {
@@ -127,13 +133,13 @@ impl AntiEntropy {
             ..Answer::default()
         };
         let asker = delta.sender.member;
-        self.send_difference(cx, asked, asker, delta.ask, delta.cookie, answer);
+        self.send_difference(cx, source, asker, delta.ask, delta.cookie, answer);
     }
 
     /// Whether a request is within the limits. A stream needs a free slot. A UDP request is charged to the hashing
     /// budget if the table `is_hashed` to answer it.
-    fn may_answer(&mut self, cx: &mut Context, asked: RequestSource, is_hashed: bool) -> bool {
-        match asked {
+    fn may_answer(&mut self, cx: &mut Context, source: RequestSource, is_hashed: bool) -> bool {
+        match source {
             RequestSource::Stream(stream) => {
                 let serves = self.reserve_stream(cx, stream);
                 if !serves {
@@ -157,7 +163,7 @@ impl AntiEntropy {
     fn send_difference(
         &self,
         cx: &mut Context,
-        asked: RequestSource,
+        source: RequestSource,
         asker: NameHash,
         ask: Ask,
         cookie: Option<Cookie>,
@@ -167,7 +173,7 @@ impl AntiEntropy {
         let reserved: usize = extensions.iter().map(wire::Extension::encoded_bytes).sum();
         let heading = Heading {
             ask,
-            cookie: match asked {
+            cookie: match source {
                 RequestSource::Datagram { from, .. } => self.cookie(cx, from, 0),
                 // The TCP handshake has proved the address.
                 RequestSource::Stream(_) => Cookie(0),
@@ -176,7 +182,7 @@ impl AntiEntropy {
             retention: answer.retention,
         };
 
-        let mut parts = match asked {
+        let mut parts = match source {
             RequestSource::Datagram { .. } => Parts::for_datagrams(cx.datagram_budget() - reserved),
             RequestSource::Stream(_) => Parts::for_frames(),
         };
@@ -189,7 +195,7 @@ impl AntiEntropy {
             parts.put_record(cx.record_update(entry));
         }
 
-        match asked {
+        match source {
             RequestSource::Stream(stream) => {
                 let messages = difference_messages(cx, parts.all(), heading, Advice::GoOn);
                 cx.answer(stream, &messages);
@@ -219,8 +225,9 @@ impl AntiEntropy {
         request: DatagramRequest,
     ) -> Vec<Message> {
         let from = request.from;
-        // The source of a datagram can be forged, so only a proven address gets more bytes than it
-        // sent.
+        // The source of a datagram can be forged, so only a proven address gets more bytes than it sent. It must be the
+        // member's advertised address, and must be known to receive: it has echoed the cookie of the current or the
+        // previous time window, or has recently answered a probe.
         let is_advertised = cx.address_of(request.asker) == Some(from);
         let has_cookie = request.cookie.is_some_and(|cookie| {
             cookie == self.cookie(cx, from, 0) || cookie == self.cookie(cx, from, 1)

@@ -2,7 +2,7 @@
 //!
 //! Continuous monitoring takes minutes to be sure. A diagnosis answers in seconds: each member gets
 //! a small datagram, a full-size one, a small and a large TCP ping, and requests
-//! to ping back.
+//! to ping back over UDP and TCP, which are called *call-backs*.
 
 use std::time::Duration;
 
@@ -30,18 +30,24 @@ const SIZES: [u16; 4] = [1280, 1024, 768, 512];
 /// The results for one member so far.
 #[derive(Clone, Debug, Default)]
 pub struct Findings {
-    /// The round trip of a small datagram. [`PathReport`](crate::protocol::interface::effects::PathReport) describes
-    /// this and most other fields.
+    /// The round trip of a small datagram, once one was answered.
     pub datagram: Option<Duration>,
+    /// The size of the largest datagram that reached the member.
     pub largest_bytes: usize,
+    /// Whether full-size datagrams pass in both directions.
     pub largest_answered: bool,
+    /// The round trip of the small TCP ping.
     pub stream: Option<Duration>,
     /// Whether the large TCP ping was answered.
     pub full_stream: bool,
+    /// Whether the member has reached this node over UDP, and over TCP.
     pub back: bool,
     pub back_by_stream: bool,
+    /// Whether any datagram from the member has arrived.
     pub heard: bool,
+    /// The seconds by which its wall clock is ahead.
     pub clock_ahead: Option<i32>,
+    /// Its values of the settings that should be equal on all members.
     pub settings: Option<SharedSettings>,
 }
 
@@ -49,6 +55,7 @@ pub struct Findings {
 #[derive(Clone, Debug)]
 struct Running {
     begins: Instant,
+    /// The number of rounds that have started.
     round: u32,
     members: SortedMap<NameHash, Findings>,
 }
@@ -80,7 +87,7 @@ impl Findings {
     /// The tests for this round, given the maximum datagram size `largest`.
     fn inquiries(&self, round: u32, largest: u16) -> Vec<Inquiry> {
         // TCP retransmits by itself, so the small TCP ping is sent once. The large one and the TCP
-        // call-back get one more attempt if they have not passed.
+        // call-back get one more attempt, in the middle round, if they have not passed.
         let is_first = round == 0;
         let is_due = |has_passed: bool| is_first || (round == 2 && !has_passed);
         let tests = [
@@ -96,8 +103,8 @@ impl Findings {
             .filter_map(|(is_needed, inquiry)| is_needed.then_some(inquiry))
             .collect();
 
-        // The full-size exchange has failed, so find the largest ping that arrives. These get small acks, which is why
-        // the full size is tried again too.
+        // `Largest` has a full-size ack too, so its failure does not tell which direction loses large datagrams.
+        // `Sized` pings get small acks, and so find the largest size that reaches the member, up to the full one.
         if round > 0 && !self.largest_answered {
             let sizes = [largest].into_iter().chain(SIZES);
             let open =
@@ -157,7 +164,7 @@ impl Diagnosis {
             .iter()
             .flat_map(|(&member, findings)| {
                 let inquiries = findings.inquiries(round, largest).into_iter();
-                inquiries.map(move |asked| (member, asked))
+                inquiries.map(move |inquiry| (member, inquiry))
             })
             .collect()
     }

@@ -19,7 +19,7 @@ const COUNTED_LOSSES_MAX: u32 = 64;
 
 /// The maximum number of tracked members. Further misses are ignored.
 const TRACKED_MAX: usize = 64;
-/// The minimum number of misses in a run. It applies however low the miss rate is.
+/// The minimum number of misses in a run that blocks a path. It applies however low the miss rate is.
 const RUN_MISSES_MIN: u32 = 3;
 /// The minimum phi of a run, which is -log10 of its probability at the general miss rate. Chance reaches it once in a
 /// million times.
@@ -30,7 +30,7 @@ const MISS_GAP_MIN: Duration = Duration::from_millis(500);
 const RUN_LENGTH_MIN: Duration = Duration::from_secs(2);
 /// The maximum time between a miss and the proof of life that validates it.
 const PROOF_WINDOW: Duration = Duration::from_secs(1);
-/// A slower proof may come from a member that was paused in between.
+/// The longest round trip of an answer that serves as a proof. A slower one may come from a member that was paused.
 const PROOF_DELAY_MAX: Duration = Duration::from_secs(1);
 /// The probe intervals for doubtful paths and for blocked ones. A TCP ping takes two seconds to time out, and a blocked
 /// path is probed only to notice its repair.
@@ -75,7 +75,7 @@ pub struct Blocked {
 struct Run {
     /// The send and timeout times of a miss that has not been validated.
     pending: Option<(Instant, Instant)>,
-    /// The current phi of one miss.
+    /// The current phi of one miss: -log10 of the general miss rate.
     weight: f64,
     /// The number of consecutive misses, validated or not.
     unanswered: u32,
@@ -95,22 +95,22 @@ struct Run {
 impl Run {
     /// Counts the pending miss if the member was alive at about that time, as shown by a `proof`.
     fn validate_miss(&mut self, proof: Instant) {
-        let Some((asked, missed)) = self.pending else {
+        let Some((sent_at, missed)) = self.pending else {
             return;
         };
-        let is_unrelated = proof + PROOF_WINDOW < asked || proof > missed + PROOF_WINDOW;
+        let is_unrelated = proof + PROOF_WINDOW < sent_at || proof > missed + PROOF_WINDOW;
         if is_unrelated {
             return;
         }
         self.pending = None;
 
         if self.misses == 0 {
-            self.first = asked;
-        } else if asked < self.last + MISS_GAP_MIN {
+            self.first = sent_at;
+        } else if sent_at < self.last + MISS_GAP_MIN {
             return;
         }
         self.misses = self.misses.saturating_add(1);
-        self.last = asked;
+        self.last = sent_at;
 
         let outlasts_a_burst = self.last.since(self.first) >= RUN_LENGTH_MIN;
         let rules_out_chance = f64::from(self.misses) * self.weight >= RUN_PHI_MIN;
@@ -129,11 +129,11 @@ impl Run {
 struct Path {
     /// One run for each [`Way`].
     runs: [Run; 3],
-    /// The send time of the latest timely answered probe on any path.
+    /// The latest time at which the member is known to have been alive, from a prompt answer or a datagram.
     proof: Option<Instant>,
     /// The arrival of the latest datagram from the member.
     heard: Option<Instant>,
-    /// The end of the probing caused by the member's report about this node.
+    /// The member has reported that it cannot reach this node, and is probed until this time. See `Paths::want`.
     wanted_until: Instant,
     /// Whether the largest datagram is to be tried. Only an ack ends that, because a miss is not recorded if this node
     /// was running late.
@@ -141,14 +141,14 @@ struct Path {
     /// The time of the latest miss, or of the latest reason to probe.
     changed: Instant,
     /// The number of path probes sent to the member so far.
-    asked: u32,
+    probes_sent: u32,
 }
 
 impl Path {
-    fn prove(&mut self, asked: Instant) {
-        self.proof = self.proof.max(Some(asked));
+    fn prove(&mut self, sent_at: Instant) {
+        self.proof = self.proof.max(Some(sent_at));
         for run in &mut self.runs {
-            run.validate_miss(asked);
+            run.validate_miss(sent_at);
         }
     }
 }
@@ -188,8 +188,8 @@ impl Default for Paths {
 }
 
 impl Paths {
-    /// Records a missed probe sent at `asked`, whose phi is `phi`.
-    pub fn missed(&mut self, now: Instant, member: NameHash, way: Way, asked: Instant, phi: f64) {
+    /// Records a missed probe sent at `sent_at`, whose phi is `phi`.
+    pub fn missed(&mut self, now: Instant, member: NameHash, way: Way, sent_at: Instant, phi: f64) {
         let Some(path) = self.track(member) else {
             return;
         };
@@ -197,17 +197,19 @@ impl Paths {
 
         let run = &mut path.runs[way as usize];
         // A later probe has been answered already, which has ended the run.
-        if run.answered.is_some_and(|answered| answered > asked) {
+        if run.answered.is_some_and(|answered| answered > sent_at) {
             return;
         }
 
         run.unanswered = run.unanswered.saturating_add(1);
-        run.pending = Some((asked, now));
+        run.pending = Some((sent_at, now));
         run.weight = phi;
         if run.blocked.is_none() {
+            // The path may be in doubt now, so its next probe is brought forward.
             run.next = run.next.min(now + pace(way));
         }
 
+        // A proof may have arrived while this probe was still waiting for its ack.
         if let Some(proof) = path.proof {
             path.runs[way as usize].validate_miss(proof);
         }
@@ -220,9 +222,10 @@ impl Paths {
         Some(self.tracked.get_or_insert_with(member, Default::default))
     }
 
-    /// Records the ack of a probe sent at `asked`.
-    pub fn answered(&mut self, now: Instant, member: NameHash, way: Way, asked: Instant) {
+    /// Records the ack of a probe sent at `sent_at`.
+    pub fn answered(&mut self, now: Instant, member: NameHash, way: Way, sent_at: Instant) {
         if way != Way::Streams {
+            // In the moving average, an answered datagram is a sample of 0, and a lost one is a sample of 1.
             self.loss -= LOSS_WEIGHT * self.loss;
         }
         let Some(path) = self.tracked.get_mut(&member) else {
@@ -243,21 +246,21 @@ impl Paths {
         for way in small.into_iter().chain([way]) {
             let run = &mut path.runs[way as usize];
             *run = Run {
-                answered: run.answered.max(Some(asked)),
+                answered: run.answered.max(Some(sent_at)),
                 next: run.next,
                 ..Run::default()
             };
         }
 
-        self.proved(now, member, asked);
+        self.proved(now, member, sent_at);
     }
 
-    /// Records a proof, from any path, that `member` was alive after `asked`.
-    pub fn proved(&mut self, now: Instant, member: NameHash, asked: Instant) {
+    /// Records a proof, from any path, that `member` was alive after `sent_at`.
+    pub fn proved(&mut self, now: Instant, member: NameHash, sent_at: Instant) {
         if let Some(path) = self.tracked.get_mut(&member)
-            && now.since(asked) <= PROOF_DELAY_MAX
+            && now.since(sent_at) <= PROOF_DELAY_MAX
         {
-            path.prove(asked);
+            path.prove(sent_at);
         }
     }
 
@@ -312,7 +315,8 @@ impl Paths {
         })
     }
 
-    /// Probes `member` for the time `length`, so that it can determine which direction is blocked.
+    /// Probes `member` for the time `length`. It cannot reach this node, and learns from these probes whether the
+    /// reverse direction works.
     pub fn want(&mut self, now: Instant, member: NameHash, length: Duration) {
         if let Some(path) = self.track(member) {
             path.wanted_until = now + length;
@@ -340,6 +344,7 @@ impl Paths {
         if is_turn && let Some(path) = self.track(member) {
             path.changed = now;
             path.large_wanted = true;
+            // The caller sends the first probe now, so this only schedules the repeat.
             path.runs[Way::LargeDatagrams as usize].next = now + PACE_BLOCKED;
         }
         is_turn
@@ -387,11 +392,11 @@ impl Paths {
         let doubtful = run.blocked.is_none() && run.misses > 0;
         run.next = now + if doubtful { pace(way) } else { PACE_BLOCKED };
 
-        path.asked = path.asked.wrapping_add(1);
+        path.probes_sent = path.probes_sent.wrapping_add(1);
         Some(PathProbe {
             member,
             way,
-            number: path.asked,
+            number: path.probes_sent,
         })
     }
 
@@ -410,10 +415,11 @@ impl Path {
         let [small, large, streams] = &self.runs;
         // A lost large datagram indicates an MTU problem only if small ones pass.
         let small_ones_pass = small.blocked.is_none() && small.answered >= Some(large.first);
-        let begun = small.blocked.or(streams.blocked);
+        let blocked_since = small.blocked.or(streams.blocked);
         // Only a datagram from after the start of the block shows that the reverse direction still works.
         let heard = self.heard.is_some_and(|at| {
-            now.since(at) <= HEARD_WITHIN && begun.is_none_or(|begun| at > begun + PROOF_WINDOW)
+            now.since(at) <= HEARD_WITHIN
+                && blocked_since.is_none_or(|since| at > since + PROOF_WINDOW)
         });
 
         Blocked {

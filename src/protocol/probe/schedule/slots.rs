@@ -10,7 +10,7 @@
 //! common clock is needed. If member tables differ, a member merely gets two probes in some period, or none.
 //!
 //! While an observer is suspect, and for a few periods afterwards, its predecessor on that ring
-//! covers its slots.
+//! covers its slots. Such an observer is *distrusted*.
 //!
 //! Nobody covers for an observer that merely stalls, so each slot that it misses delays detection by up to a
 //! period.
@@ -35,7 +35,8 @@ const STAND_IN_MAX: usize = 9;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Duty {
     member: NameHash,
-    /// The offset of those periods, which is also the ring number.
+    /// The member is probed in the periods whose number is `turn` modulo `turns`. In a large cluster, this is also the
+    /// ring number.
     turn: u16,
     turns: u16,
 }
@@ -46,7 +47,7 @@ struct Slot {
     duty: Duty,
     /// The time of the latest slotted probe.
     done: Option<Instant>,
-    /// The start of the member's current period.
+    /// The start and number of a period of the member, as it last reported them.
     start: Option<PeriodStart>,
     /// The time of the next probe.
     next: Instant,
@@ -85,8 +86,8 @@ impl Slots {
         self.stale = true;
     }
 
-    /// Stops relying on `member` as an observer until `until`. Returns whether this node covers for
-    /// it.
+    /// Stops relying on `member` as an observer until `until`. Returns whether this node may have to cover for it. That
+    /// falls to the member's predecessors, which are the nodes that observe it.
     pub fn distrust(&mut self, member: NameHash, until: Instant) -> bool {
         self.distrusted.insert(member, until);
         let observed = self.slots.iter().any(|slot| slot.duty.member == member);
@@ -117,8 +118,8 @@ impl Slots {
             let before = std::mem::replace(&mut slot.start, start);
             let next = slot.next_after(self.done_until, self.period);
 
-            // Jitter can move a slot just before the time already handled. It is then due now and
-            // not a whole cycle later.
+            // Jitter can move a slot that is about to be due to just before `done_until`. `next_after` then skips it,
+            // and returns the one a whole cycle later. Such a slot keeps its previous time instead.
             let slipped =
                 before.is_some() && start.is_some() && next > later(slot.next, self.period / 2);
             if !slipped {
@@ -213,8 +214,8 @@ impl Slot {
 
         // The phase shifts a little with each message, so a slot within half a period of the last probe is the same
         // slot.
-        let spared = self.done.map_or(done_until, |at| later(at, period / 2));
-        let after = spared.max(done_until);
+        let not_before = self.done.map_or(done_until, |at| later(at, period / 2));
+        let after = not_before.max(done_until);
 
         let Duty { turn, turns, .. } = self.duty;
 
@@ -242,23 +243,24 @@ fn everybody(
     ring.sort_by_key(|&member| distance(local, member, 0));
     let turns = u16::try_from(ring.len()).unwrap_or(RINGS);
 
-    // This node's own turn for a member is that member's distance on the ring. It also takes the preceding turn of each
-    // distrusted observer that directly follows it.
+    // Suppose that A, B and C follow this node on the ring. The observers of C are then B with turn 0, A with turn 1,
+    // and this node with turn 2, which is the index of C in `ring`. If A is distrusted, this node also takes turn 1,
+    // and if B is distrusted as well, turn 0.
     let mut duties = Vec::new();
-    for (own, &member) in (0..).zip(&ring) {
+    for (own_turn, &member) in (0..).zip(&ring) {
         let after = ring.iter().filter(|&&other| other != member);
         let absent = after.take_while(|&&other| is_distrusted(other)).count();
         duties.extend((0..turns).take(1 + absent).map(|earlier| Duty {
             member,
-            turn: (own + turns - earlier) % turns,
+            turn: (own_turn + turns - earlier) % turns,
             turns,
         }));
     }
     duties
 }
 
-/// The assignments in a large cluster: the successor on each ring, plus the next one for each
-/// suspect. This dominates the cost of a membership change, so it takes a single pass.
+/// The assignments in a large cluster: this node's successor on each ring. If that member is distrusted, its own
+/// successor is added, and so on. This dominates the cost of a membership change, so one pass serves all rings.
 fn successors(
     local: NameHash,
     active: &[NameHash],

@@ -1,7 +1,7 @@
 //! Repeats pings over TCP where a firewall blocks UDP.
 //!
-//! A suspicion sends its own TCP pings. This fallback serves the pings whose loss starts nothing, such as
-//! those that announce a leave or look for a dead member.
+//! A missed regular probe opens a *suspicion*, which sends its own TCP pings. This fallback serves the pings whose loss
+//! starts nothing, such as those that announce a leave or look for a dead member.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -65,7 +65,8 @@ impl TcpFallback {
 }
 
 impl Prober {
-    /// Sends `ping` over the transports that its purpose and its target need.
+    /// Sends `ping` over UDP, and repeats it over TCP if its purpose and its target need that. An occasional trial
+    /// uses only TCP.
     pub(crate) fn send_ping(
         &mut self,
         cx: &mut Context,

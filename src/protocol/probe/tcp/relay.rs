@@ -19,7 +19,7 @@ use crate::protocol::stats::{Queue, Rejection};
 use crate::wire::{Message, PingReq};
 
 impl Prober {
-    /// The active members that answer only over TCP.
+    /// The active members that answer only over TCP, and so can be asked to relay only that way.
     pub fn tcp_relays(&self, cx: &Context) -> impl Iterator<Item = NameHash> {
         self.paths
             .tcp_only()
@@ -45,6 +45,7 @@ impl Prober {
 
         // The relay nacks only after its own TCP ping has timed out.
         let timeout = 2 * STREAM_PING_TIMEOUT;
+        // The caller has checked the probe budget for its whole round of probes, so this one may use the reserve.
         let opened = self.open_ping_req(cx, piggyback, relay, member, Priority::Reserved, timeout);
         if let Some((to, request)) = opened {
             let exchange = cx.new_exchange_id();
@@ -74,6 +75,9 @@ impl Prober {
 
         let seq = request.seq;
         self.ping_over_tcp_for(cx, piggyback, member, Purpose::TcpRelay { stream, seq });
+
+        // An ack to this ping is not forwarded by itself, but `answer_tcp_ping_req` sees that the member has answered.
+        // Like all work for other members, it is exempt from the probe budget.
         let udp_ping = Purpose::Path { large: false };
         self.ping_at_priority(cx, piggyback, member, udp_ping, Priority::Exempt);
     }
