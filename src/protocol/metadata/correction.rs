@@ -17,6 +17,7 @@ pub fn correct_record(cx: &mut Context, gossip: &mut Disseminator, record: &Reco
     if record.name.hash() == cx.local.hash
         && record.claim.process() == cx.own_claim().process()
         && let (Some(own), Some(copy)) = (cx.own_metadata(), record.current_metadata())
+        // An older copy is merely outdated, and gossip replaces it anyway.
         && copy.version >= own.version
         // Compare encodings, because the wire rounds durations.
         && wire::metadata_digest(copy) != wire::metadata_digest(own)
@@ -45,7 +46,7 @@ pub fn correct_announcement(
     }
 }
 
-/// Publishes the local metadata above `version`.
+/// Publishes the local metadata as `version` + 1, which `replace_local` computes. Nothing can outrank `u32::MAX`.
 fn supersede(cx: &mut Context, gossip: &mut Disseminator, version: u32) {
     if cx.run_state == RunState::Ready
         && let Some(own) = cx.own_metadata()

@@ -11,10 +11,9 @@ use crate::protocol::stats::Rejection;
 use crate::wire;
 use crate::wire::{Announcement, RecordUpdate, packing};
 
-/// The announcement that a record amounts to, if it holds an excerpt. Its holder is the owner.
-///
-/// Turns a record that holds an excerpt into an announcement, which makes this node fetch the whole metadata from the
-/// member itself.
+/// Turns a record that holds an excerpt into an *announcement*, which names the metadata by its digest and makes this
+/// node fetch it. The holder is the member itself. Returns `None` if the record holds no excerpt, or if the member's
+/// wire version is incompatible.
 pub fn announce_excerpt(update: &RecordUpdate) -> Option<Announcement> {
     let record = &update.record;
     let excerpt = record
@@ -38,6 +37,7 @@ pub struct Parts(BTreeMap<ExchangeId, Vec<u8>>);
 impl Parts {
     /// Appends a part that has arrived on `exchange`.
     pub fn add(&mut self, cx: &mut Context, exchange: ExchangeId, part: &[u8]) {
+        // A fetch that has ended without completing leaves its parts behind.
         self.0
             .retain(|&exchange, _| cx.exchange_purpose(exchange).is_some());
         let content = self.0.entry(exchange).or_default();

@@ -3,6 +3,9 @@
 //! Metadata that is too large for a datagram is gossiped as an *announcement*: a record with only a digest of it. The
 //! announcement names a *holder*, a member that has the metadata. A fetch sends a `Pull` to one holder after another,
 //! and is *overdue* if none has delivered after a whole probe period.
+//!
+//! `cx.announced` holds the announcements whose metadata has not arrived. A *process* is one run of a member,
+//! identified by its generation and node ID.
 
 use std::time::Duration;
 
@@ -27,7 +30,7 @@ pub fn reset(cx: &mut Context) {
     cx.announced = Announcements::default();
 }
 
-/// Retries the overdue fetches of active members, and abandons the others. Runs once per period.
+/// Retries the overdue fetches over UDP, and abandons those whose process is no longer active. Runs once per period.
 pub fn sweep_fetches(cx: &mut Context, gossip: &mut Disseminator) {
     // The table that a join is downloading brings the same records.
     if cx.is_downloading() {
@@ -104,7 +107,8 @@ pub fn accept_announcement(
     Some((update, wanted))
 }
 
-/// Forwards a new announcement and starts its fetch.
+/// Starts the fetch for an announcement that has been merged. If it was new (`wanted`), it is also gossiped on, unless
+/// the broadcast tree for large metadata already spreads it.
 pub fn finish_announcement(
     cx: &mut Context,
     gossip: &mut Disseminator,
@@ -124,6 +128,7 @@ fn register_holder(cx: &mut Context, incoming: &Announcement) -> bool {
     let member = incoming.name.hash();
     let process = incoming.claim.process();
     let entry = cx.table.get(member);
+    // Nothing is fetched for a process that a different one under the same name outranks.
     let another_wins = entry.is_some_and(|entry| {
         entry.record.claim.process() != process && entry.record.claim > incoming.claim
     });
@@ -171,7 +176,7 @@ pub fn start_fetches(cx: &mut Context) {
             Some(address) if source == member => Some(address),
             _ => cx.address_of(source),
         };
-        // Skip a holder whose address is unknown.
+        // A holder is skipped if its address is unknown, or if it is this node.
         let Some(to) = to else {
             continue;
         };
@@ -198,7 +203,8 @@ fn running_fetches(cx: &Context) -> usize {
     cx.open_exchanges().filter(pull).count()
 }
 
-/// Whether `record` belongs to `member` and matches the announced digest.
+/// Whether `record` belongs to `member` and does not contradict the announcement. Only metadata of the announced
+/// process and version can do that, by having another digest.
 pub fn is_as_announced(cx: &Context, member: NameHash, record: &Record) -> bool {
     let Some(metadata) = record.current_metadata() else {
         return false;

@@ -1,10 +1,12 @@
 //! Fetches metadata from its owner over UDP, after a fetch over TCP has become overdue.
 //!
 //! The record is split into *fragments* of one datagram each. A member whose TCP is blocked stays alive, so the health
-//! of its services must keep arriving. The gossiped patches are not enough: after one is lost or too large, none of the
-//! later ones applies.
+//! of its services must keep arriving. Gossip carries small changes as patches, but those are not enough: after one is
+//! lost or too large, none of the later ones applies.
 //!
-//! If TCP is blocked, up to 28 kB arrive this way, a few seconds later.
+//! The wire format allows 32 fragments of 900 bytes, so a record of up to 28 kB arrives this way, a few seconds late.
+//!
+//! Large metadata is gossiped only as an announcement. `cx.announced` holds those whose metadata has not arrived.
 
 use std::net::SocketAddr;
 
@@ -28,7 +30,7 @@ pub struct Fragments {
     budget: TokenBucket,
 }
 
-/// Asks `member` for its record.
+/// Asks `member` for its record, at the address in its announcement.
 pub(super) fn request(cx: &mut Context, member: NameHash) {
     let wanted = cx.announced.wanted(member);
     if let Some(to) = wanted.and_then(|(process, _)| cx.announced.address(member, process)) {
@@ -36,6 +38,7 @@ pub(super) fn request(cx: &mut Context, member: NameHash) {
     }
 }
 
+/// Sends `extension` in a datagram of its own, unless this node is silent: it has yielded its name to another process.
 fn send(cx: &mut Context, to: SocketAddr, extension: Extension) {
     if !cx.is_silent() {
         let sender = cx.sender();
@@ -90,6 +93,7 @@ impl Fragments {
     pub fn receive(&mut self, cx: &mut Context, news: &News) -> Option<RecordUpdate> {
         let member = news.sender.member;
         let fragment = Fragment::find(&news.gossip)?;
+        // Only overdue metadata is requested, so any other fragment is unwanted.
         if !cx.announced.is_overdue(member) {
             return None;
         }
@@ -97,13 +101,14 @@ impl Fragments {
         self.received
             .retain(|&owner, _| cx.announced.is_overdue(owner));
 
-        // This bounds the memory at the requests of four periods. Dropped fragments are requested again.
+        // This bounds the memory at as many partial records as four periods request. They carry no age by which to
+        // choose one, so all are dropped. That costs only time, because overdue records are requested again.
         if self.received.len() >= 4 * RETRIES_PER_PERIOD && !self.received.contains_key(&member) {
             self.received.clear();
         }
         let held = self.received.get_or_insert_with(member, Vec::new);
 
-        // Fragments with another checksum belong to another version of the record.
+        // Fragments with another checksum belong to another version of the record. A repeated one replaces its copy.
         held.retain(|other| other.checksum == fragment.checksum && other.index != fragment.index);
         held.insert(
             held.partition_point(|other| other.index < fragment.index),

@@ -56,8 +56,8 @@ pub fn change_local(
     Ok(MetadataOutcome::Changed)
 }
 
-/// Applies all `changes` or none, and gossips the result. The outcomes `Added` and `Absent` refer
-/// to the instance of the first change.
+/// Applies all `changes` or none, and gossips the result. If the first change names an instance that did not exist, the
+/// outcome is `Absent` for a removal, and otherwise `Added`.
 pub fn change_services(
     cx: &mut Context,
     gossip: &mut Disseminator,
@@ -70,6 +70,7 @@ pub fn change_services(
     let mut set = current.service_set();
     let is_new = |change: &&ServiceChange| change.id().is_some_and(|id| set.instance(id).is_none());
     let first_if_new = changes.first().filter(is_new);
+    // `cx.released` is set only while changes are withheld. Otherwise peers have been sent the current services.
     let released = cx.released.as_ref().map(|released| released.service_set());
     let pace = pace_of(changes, released.as_ref().unwrap_or(&set));
 
@@ -100,7 +101,7 @@ pub fn change_services(
 }
 
 /// Checks that the services of `changed` are within their limits. Health reports may have taken the `current` ones past
-/// a limit, and those must still be able to shrink.
+/// a limit. A change that makes them no larger is then accepted, so that they can shrink step by step.
 fn check_limits(cx: &Context, current: &Metadata, changed: &Metadata) -> Result<(), ServiceError> {
     let check = |metadata: &Metadata| {
         cx.with_compression(cx.local.hash, |compression| {
@@ -129,7 +130,8 @@ pub fn withdraw_services(cx: &mut Context, gossip: &mut Disseminator) {
 }
 
 /// The pace for `changes`, given the services that were last `released`. They can wait if they concern only instances
-/// that peers have not been told about, because no peer sends traffic to those.
+/// that peers have not been told about, because no peer sends traffic to those. The checks of the node itself can wait
+/// only if they equal the released ones.
 fn pace_of(changes: &[ServiceChange], released: &ServiceSet) -> Pace {
     let can_wait = |change: &ServiceChange| match change {
         ServiceChange::NodeChecks(checks) => checks == released.node_checks(),
@@ -161,7 +163,8 @@ pub fn update_attribute(
     publish_tags(cx, gossip, metadata)
 }
 
-/// Publishes `metadata`, whose tags have changed. They share their space with the outputs of checks.
+/// Publishes `metadata`, whose tags have changed. Tags share a size limit with the outputs of health checks, so those
+/// are first fitted into the space that remains.
 fn publish_tags(
     cx: &mut Context,
     gossip: &mut Disseminator,
@@ -190,6 +193,7 @@ pub fn replace_local(
     metadata.version = version;
     metadata.check()?;
 
+    // This raises the node's heartbeat version, which is separate from the version of its metadata.
     cx.bump_version();
     let update = RecordUpdate {
         record: Record {

@@ -2,12 +2,12 @@
 //!
 //! A member that loses four packets in five still answers occasionally, which closes every
 //! suspicion. A node that suspects it, or sees more misses than the network explains, therefore
-//! probes it repeatedly through a [`Panel`] of relays. Failures count only between nearby acks, so a pause is not
-//! mistaken for loss.
+//! probes it repeatedly through a [`Panel`] of relays. A failure counts only if the member answered shortly before and
+//! shortly after it, so a pause is not mistaken for loss.
 //!
 //! A *relay* pings the member for this node, and replies with an ack or, if it gets no answer, a *nack*. The *miss
 //! rate* is the share of a node's probes that time out. *Phi* is -log10 of the probability that a result is due to
-//! chance.
+//! chance. An ack is *timely* if its relay had not already sent a nack.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -30,13 +30,14 @@ pub const MATURITY: Duration = Duration::from_millis(1500);
 const LENGTH_MAX: Duration = Duration::from_secs(30);
 /// The miss rate from which a relay's nacks are ignored. Its own loss could explain them.
 pub const RELAY_MISSES_MAX: f64 = 0.3;
-/// The ack rate below which a member is lossy: in absolute terms, and relative to this node's. The first lies below the
-/// 49 % of round trips that succeed at 30 % packet loss, which must evict nobody. The second applies where the whole
-/// network is worse still.
+/// The ack rate below which a member is lossy. It lies below the 49 % of round trips that succeed at 30 % packet loss,
+/// which must evict nobody.
 const LOSSY_SHARE: f64 = 0.42;
+/// The same limit as a part of this node's own ack rate. The lower limit applies, so this one takes over where the
+/// whole network loses more than that.
 const LOSSY_OF_USUAL: f64 = 0.6;
-/// The phi with which a higher ack rate must be ruled out. It is about as strict as the threshold for an ordinary
-/// death.
+/// The phi with which an ack rate above the limit must be ruled out. It is about as strict as the threshold for an
+/// ordinary death.
 const EVICTION_PHI: f64 = 9.0;
 /// Distinct relays that must have failed to get an answer. One bad path must not evict a member.
 pub const WITNESSES: usize = 3;
@@ -69,6 +70,7 @@ pub struct LossTest {
     failures: usize,
     /// The failures counted since the last ack.
     unbroken: usize,
+    /// The relays whose failures have counted.
     witnesses: Vec<NameHash>,
     /// Results that do not count yet, oldest first.
     pending: VecDeque<Outcome>,
@@ -173,11 +175,12 @@ impl LossTest {
         let usual = 1.0 - misses;
         let lossy = lossy_ack_rate(misses);
         let results = self.answers + self.failures + self.pending.len();
-        let waiting = self
+        // Pending results may clear the member, although only settled ones can evict it.
+        let pending_acks = self
             .pending
             .iter()
             .filter(|outcome| outcome.failed.is_none());
-        let share = (self.answers + waiting.count()) as f64 / results.max(1) as f64;
+        let share = (self.answers + pending_acks.count()) as f64 / results.max(1) as f64;
         // The threshold lies a little below the midpoint between the lossy and the usual ack rate.
         let answers_well = results >= RESULTS_MIN && share > 0.45 * (lossy + usual);
 
@@ -211,7 +214,8 @@ impl LossTest {
             situation::note_if("outage-during-a-loss-test", || {
                 is_between_acks && self.unbroken >= RELAYS
             });
-            // The failures of one outage are not independent, so only a round of them counts.
+            // The failures of one outage are not independent. At most one full round of them, `RELAYS`, therefore
+            // counts between two acks.
             if is_between_acks && self.unbroken < RELAYS {
                 self.unbroken += 1;
                 self.failures += 1;
@@ -228,7 +232,7 @@ impl LossTest {
         }
     }
 
-    /// The phi against the member being healthy, at the local miss rate `misses`.
+    /// The phi of so few acks from a member that is just not lossy, at the local miss rate `misses`.
     #[must_use]
     pub fn phi(&self, misses: f64) -> f64 {
         let results = self.answers + self.failures;
@@ -287,7 +291,8 @@ impl ClosedSuspicion {
         self.misses += misses;
     }
 
-    /// Whether the ack rate is abnormally low, counting the initial miss.
+    /// Whether the member's ack rate lies far below the relays' usual one. The missed probe that opened the suspicion
+    /// counts as one more result.
     #[must_use]
     pub fn is_anomalous(&self) -> bool {
         let results = 1 + self.nacks + self.answers;

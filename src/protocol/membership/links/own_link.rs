@@ -13,9 +13,9 @@
 //! Stalls, suspends and one or two complete interruptions cause no mark. Neither does any fault of a node that has only
 //! one peer on another host, or whose peers are all in one other tagged site.
 //!
-//! A member tests its link when it loses probes to two peers. After a test that proves no fault, it waits 15 s to 4
-//! minutes, the longer the more it has sent. With 30 % loss between two sites, members therefore send under 12 packets
-//! a second, averaged over a minute.
+//! After a test that proves no fault, the node *rests* for 15 s to 4 minutes. The more the test has sent, the longer
+//! the rest. With 30 % loss between two sites, members therefore send under 12 packets a second, averaged over a
+//! minute.
 //!
 //! There is no mark if the loss affects only UDP, or if several members share it. An agent may list `packet-loss`
 //! without a mark, also when its own link is healthy and most of its peers are lossy. The only host of a site can
@@ -56,7 +56,8 @@ pub use probe_log::SAMPLES_MAX;
 const PEERS_MAX: usize = 24;
 /// The probe periods for which a lost probe can start a test.
 const LOSS_PERIODS: u32 = 60;
-/// The miss rate from which a test is worthwhile. Slight loss on an ordinary network starts few.
+/// The share of probes that must time out before a test is worthwhile. The slight loss of an ordinary network rarely
+/// reaches it.
 const MISS_RATE_MIN: f64 = 0.07;
 /// The rest after a test, per datagram that it has cost. It doubles with each test that proves no fault. Tests thus
 /// average at most four datagrams a second, unless the longest rest cuts that short.
@@ -72,7 +73,7 @@ pub struct Link {
     probes: ProbeLog,
     outages: Outages,
     test: Option<LinkTest>,
-    /// Earlier losses start no test, because they have led to one or were due to congestion.
+    /// Losses before this time start no test, because they have already led to one or were due to congestion.
     explained_until: Instant,
     rests_until: Instant,
     /// The tests in a row that have proved no fault.
@@ -83,7 +84,7 @@ pub struct Link {
 }
 
 impl Link {
-    /// Drops all measurements. A mark runs its course.
+    /// Drops all measurements. An existing mark stays until it expires.
     pub fn reset(&mut self) {
         self.probes = ProbeLog::default();
         self.outages = Outages::default();
@@ -114,8 +115,8 @@ impl Link {
         }
     }
 
-    /// Records that a relay has not replied about `suspicion`. No other member has replied since it began either, so
-    /// this node's link may be down.
+    /// Records that a member which was asked to ping the subject of `suspicion` has not replied. Call this only if no
+    /// member has replied since the suspicion began, so that this node's link may be down.
     pub fn on_silent_relay(&mut self, cx: &Context, suspicion: &Suspicion) {
         self.outages.on_silent_relay(cx, suspicion);
     }
@@ -125,12 +126,12 @@ impl Link {
         self.outages.on_contact(cx);
     }
 
-    /// Records that this node has refuted a verdict.
+    /// Records that this node has refuted a claim that it is suspect or dead.
     pub fn on_refutation(&mut self, cx: &Context) {
         self.outages.on_refutation(cx.now);
     }
 
-    /// Evaluates the outages, and starts a test if one is due and the node `may_test`.
+    /// Evaluates the outages, and starts a test if one is due. A node `may_test` unless it is isolated or evicted.
     pub fn on_period(
         &mut self,
         cx: &mut Context,
@@ -146,7 +147,8 @@ impl Link {
         }
 
         // Congestion explains the losses, and would return if all members ran a test as soon as it ends.
-        if cx.backoff.factor() > 1 {
+        let is_congested = cx.backoff.factor() > 1;
+        if is_congested {
             self.explained_until = cx.now + REST_MIN;
         }
         if may_test && self.is_test_due(cx, prober) {
@@ -155,6 +157,8 @@ impl Link {
         self.publish(cx, gossip);
     }
 
+    /// Whether a test should start. `Spreading::Infection` never runs one: that mode measures how updates spread on the
+    /// regular probes, and extra probes would carry them too. One lossy peer is not enough, as the fault may be there.
     fn is_test_due(&self, cx: &Context, prober: &Prober) -> bool {
         self.test.is_none()
             && cx.now >= self.rests_until
@@ -165,7 +169,8 @@ impl Link {
             && self.lossy_peers(cx, prober, self.explained_until).len() >= 2
     }
 
-    /// The peers to which a recent probe was lost `since` that time. A blocked path looks lossy until it is recognised.
+    /// The peers to which a recent probe was lost `since` that time. Those whose UDP is known to be blocked are left
+    /// out, because that explains their losses.
     fn lossy_peers(&self, cx: &Context, prober: &Prober, since: Instant) -> SortedSet<NameHash> {
         self.probes
             .settled(cx, LOSS_PERIODS)
@@ -196,9 +201,10 @@ impl Link {
         let lossy = self.lossy_peers(cx, prober, Instant::ORIGIN);
         peers.sort_by_key(|peer| (rank(peer), !lossy.contains(peer)));
 
-        // Only one witness should be lossy, so the second is swapped with the last peer of its rank. Two behind the
-        // same lossy link would suggest a fault of this node's own, which is costly to rule out. With one on each side,
-        // their nacks end the test.
+        // The second witness is swapped with the last peer of its rank, which is the least likely to be lossy. Suppose
+        // that the loss is on a link between two sites. Two witnesses beyond that link would reach each other well, so
+        // this node would seem to be at fault, which is costly to rule out. With one witness on each side, they report
+        // that their own pings fail, and that ends the test.
         if let Some(second) = peers.get(1).map(rank) {
             let last_equal = peers.partition_point(|peer| rank(peer) <= second) - 1;
             peers.swap(1, last_equal);
@@ -269,6 +275,7 @@ fn nearest_peers(cx: &Context, prober: &Prober) -> Vec<NameHash> {
     let mut peers = cx.table.active().to_vec();
     peers.retain(|&peer| host_of(peer) != own_host && !prober.is_udp_blocked(peer));
 
+    // With a single peer, its fault and this node's would look the same.
     let [first, _, ..] = peers[..] else {
         return Vec::new();
     };
@@ -279,7 +286,8 @@ fn nearest_peers(cx: &Context, prober: &Prober) -> Vec<NameHash> {
         let site = cx.site_of(peer);
         site.distance(cx.site_of(first)) < site.distance(own_site)
     };
-    if own_site != Site::default() && peers.iter().all(is_in_site_of_first) {
+    let has_site_tags = own_site != Site::default();
+    if has_site_tags && peers.iter().all(is_in_site_of_first) {
         return Vec::new();
     }
 

@@ -3,10 +3,12 @@
 //! A [loss test](super::member_loss) asks other members, the *relays*, to ping its subject. Each replies with an ack,
 //! or with a *nack* if it got no answer. The test either *clears* the subject or evicts it.
 //!
-//! A lossy host fails from everywhere, so one relay that reaches it reliably clears it. That relay is probably behind
-//! the same bad link, and its reports are the last to arrive. An eviction therefore waits for every relay that has been
-//! successful or silent. The member's *neighbours* are those that tags put into its zone, or else its region. They are
-//! asked first, and nobody can outvote them.
+//! A lossy host fails from everywhere, so one relay that reaches it reliably clears it. If the fault is a link between
+//! sites, such a relay is on the subject's side of it, so its reports are often lost and arrive last. An eviction
+//! therefore waits for every relay that has been successful or silent.
+//!
+//! The subject's *neighbours* are the members that tags put into its zone, or else its region. They are asked first,
+//! and the nacks of other relays cannot replace theirs.
 //!
 //! A panel has at most [`RELAYS`] members. In a larger cluster without tags, it may have none from a small site.
 
@@ -135,7 +137,8 @@ impl Panel {
         }
     }
 
-    /// Records an ack. A `late` one takes back the nack that came first, so that the relay is asked again.
+    /// Records an ack. A `late` one follows the relay's nack for the same ping, and takes that back: the score becomes
+    /// positive, so that an eviction waits for this relay again.
     pub fn on_ack(&mut self, relay: NameHash, late: bool) {
         if let Some(relay) = self.relay(relay) {
             let score = relay.score.unwrap_or(0);
@@ -147,7 +150,7 @@ impl Panel {
         }
     }
 
-    /// Records a nack. The score has a floor, so that it recovers soon after a pause of the member.
+    /// Records a nack. A negative score falls no further, so that it recovers soon after a pause of the member.
     pub fn on_nack(&mut self, relay: NameHash) {
         if let Some(relay) = self.relay(relay) {
             relay.score = Some(relay.score.unwrap_or(0).max(0) - NACK_PENALTY);
@@ -179,8 +182,8 @@ impl Panel {
 
 /// The other members in the zone of `subject`, or else in its region, sorted.
 ///
-/// A departed member may only be restarting or cut off. It counts until the subject has been in contact
-/// without it for [`RETURN_MEMORY`].
+/// A member that has died or left may only be restarting, so it still counts for [`RETURN_MEMORY`]. If the subject has
+/// returned from a partition within that time, all such members count, because they may still be cut off.
 pub fn neighbours(cx: &Context, deferred: &DeferredVerdicts, subject: NameHash) -> Vec<NameHash> {
     let was_cut_off = deferred.remembers_return(subject, Absence::Long);
     let site = cx.site_of(subject);
@@ -191,6 +194,8 @@ pub fn neighbours(cx: &Context, deferred: &DeferredVerdicts, subject: NameHash) 
 
     let distances = others.map(|(member, _)| (site.distance(cx.site_of(member)), member));
     let mut near = Vec::from_iter(distances.filter(|&(distance, _)| distance < Distance::Remote));
+
+    // Only the nearest group remains: the zone if it has members, and otherwise the region.
     near.sort_unstable();
     near.iter()
         .take_while(|&&(distance, _)| distance == near[0].0)

@@ -1,13 +1,14 @@
 //! Withholds the refutations of a node that no probe reaches.
 //!
 //! Behind NAT, a node can send and get replies although its advertised address leads nowhere. Those replies tell it
-//! that it is suspect or dead. By refuting each such *verdict*, it would stay in discovery and keep its keys on the
-//! hash ring. A withheld refutation need not be stored, because the next ping carries the verdict again.
+//! that it is suspect or dead. By refuting each such *verdict*, it would stay in discovery and keep its share of the
+//! hash ring, which assigns the keys of applications to members. A withheld refutation need not be stored, because the
+//! next ping carries the verdict again.
 //!
 //! The node still lists itself as alive, because its own clients reach its services. It sets [`Attribute::Unreachable`]
 //! instead, so that it no longer considers itself the owner of any key.
 //!
-//! Its keys have no owner from the first unrefuted suspicion until the verdict, like those of a crashed host.
+//! Its keys have no owner from the first unrefuted suspicion until its death, like those of a crashed host.
 //!
 //! A node withholds nothing if it was probed within the pause tolerance. It also keeps refuting while peers have
 //! yet to fetch one of its events, so that the event is not lost.
@@ -29,6 +30,7 @@ const REFUTATIONS_MAX: u32 = 2;
 /// The refutations since the latest incoming ping or published event.
 #[derive(Clone, Debug, Default)]
 pub struct Unprobed {
+    /// The time of that ping or event.
     since: Instant,
     refutations: u32,
     /// The advertised address at the latest refutation.
@@ -69,9 +71,11 @@ impl Unprobed {
 
     /// Sets or removes [`Attribute::Unreachable`]. A node without peers never has it, because it must own all keys.
     pub fn publish(&mut self, cx: &mut Context, gossip: &mut Disseminator) {
+        // The attribute ends as soon as this node would refute again.
         self.has_withheld &= self.is_withholding(cx);
 
         let is_unreachable = self.has_withheld && !cx.table.active().is_empty();
+        // The attribute is a flag, so its value is empty.
         let value = is_unreachable.then_some("");
         // This fails only if the tags have left no room.
         let _ = metadata::update_attribute(cx, gossip, Attribute::Unreachable, value);

@@ -19,9 +19,10 @@
 //! A member has the minimum allowance if it reports no stall, if an embedding program reports it as failed, or if a
 //! watcher's connection to it has closed or broken. It has none if it has exited, has begun to refuse TCP pings, or
 //! has been replaced at its address. Witnesses pass on the member's report, so a node that rarely probes the member
-//! allows it as much as its regular observers do.
+//! allows it as much as its regular observers do. A node does not wait if others have already made the member suspect.
 //!
-//! The first dead verdict is not delayed, but the member's own zone may accept it up to one allowance later.
+//! The allowance does not delay the first dead verdict. If that comes from another site, however, the member's own site
+//! may accept it up to one allowance later, because `partition` counts the pause tolerance from the announcement.
 
 use std::time::Duration;
 
@@ -53,8 +54,8 @@ impl Membership {
         let (basis, silence) = match (suspicion, stall) {
             (Some(suspicion), _) if suspicion.is_gone => (AllowanceBasis::Gone, Duration::ZERO),
             (Some(suspicion), _) if suspicion.is_reported => (AllowanceBasis::Reported, minimum),
-            // Witnesses supply a report if anybody has one. A longer allowance would only keep a
-            // host that froze just after its start in discovery.
+            // Neither this node nor a witness has a report, so the member has probably just started. If it has frozen,
+            // a longer allowance would only keep sending clients to it.
             (_, None) => (AllowanceBasis::Unknown, minimum),
             (_, Some(stall)) if stall <= cx.assumed_stall() => (AllowanceBasis::Steady, minimum),
             (_, Some(stall)) => (AllowanceBasis::Stalls, silence_explained_by(cx, stall)),
@@ -127,11 +128,13 @@ impl Membership {
         let Some(left) = self.allowance_left(cx, member) else {
             return;
         };
+        // Waiting protects nothing if the process is gone, or if another node has already made the member suspect.
         if self.allowance(cx, member).silence.is_zero() || cx.is_suspect(member) {
             return self.announce(cx, piggyback, prober, member);
         }
 
-        // Only the timer ends an allowance. If this node has stalled, the member's ack may still be queued.
+        // An overdue timer is left to fire, even if no time is left. This node may have stalled, and the member's ack
+        // may then still be queued.
         let deadline = cx.timers.deadline(Timer::Allowance(member));
         if deadline.is_some_and(|deadline| deadline <= cx.now) {
             return;
@@ -149,7 +152,8 @@ impl Membership {
         cx.timers.set(Timer::Allowance(member), cx.now, wait);
     }
 
-    /// The rest of the allowance, if nothing else delays the announcement.
+    /// The rest of the allowance, not counting this node's own stalls. Returns `None` if loss has not been ruled out
+    /// yet, or if the suspicion is already announced.
     fn allowance_left(&self, cx: &Context, member: NameHash) -> Option<Duration> {
         let suspicion = self.suspicions.get(&member)?;
         if suspicion.phase == Phase::Open || suspicion.is_announced {
@@ -181,7 +185,8 @@ impl Membership {
     }
 }
 
-/// The silence at which a member with this longest `stall` reaches `phi_suspect`.
+/// The silence at which a member with this longest `stall` reaches `phi_suspect`. It is capped, at half the pause
+/// tolerance or less, so that a host which stalls and then really fails still leaves discovery soon.
 fn silence_explained_by(cx: &Context, stall: Duration) -> Duration {
     let seconds = stall.as_secs_f64() * cx.config.phi_suspect / PHI_OF_LONGEST_STALL;
     Duration::from_secs_f64(seconds.min(cx.allowance_max(stall).as_secs_f64()))

@@ -20,10 +20,10 @@ use crate::time::Instant;
 const RETURNING: Duration = Duration::from_secs(10);
 /// The time for which a return is remembered, and within which the rest of its site should follow.
 pub const RETURN_MEMORY: Duration = Duration::from_secs(60);
-/// The maximum number of deferred verdicts. The next sync repeats any that are dropped. Like the next limit, it is a
-/// generous bound on memory.
+/// The maximum number of deferred verdicts. It is a generous bound on memory, and the next sync repeats any that are
+/// dropped.
 pub const KEPT_MAX: usize = 16_384;
-/// The maximum number of tracked returns. Further members count as being from this side.
+/// The maximum number of tracked returns, also to bound memory. Further members count as being from this side.
 const RETURNED_MAX: usize = 65_536;
 /// The batch size and interval for sending verdicts: fast enough for half a cluster, without a
 /// burst that causes loss.
@@ -60,6 +60,7 @@ pub struct Deferred {
 pub struct DeferredVerdicts {
     local: NameHash,
     kept: BTreeMap<NameHash, Deferred>,
+    /// The time of each member's latest return from each kind of absence.
     returned: BTreeMap<(NameHash, Absence), Instant>,
     /// The time at which the latest batch was sent.
     asked_at: Instant,
@@ -113,8 +114,8 @@ impl DeferredVerdicts {
         now: Instant,
     ) -> bool {
         if let Some(held) = self.kept.get_mut(&member) {
-            // A stronger claim, such as a death after a suspicion, restarts the wait only if it is due a longer one. Of
-            // equal claims, the earliest decision dates the verdict.
+            // A stronger claim, such as a death after a suspicion, replaces the held one. It restarts the wait only if
+            // its patience is longer. Of equal claims, the earliest decision dates the verdict.
             if claim > held.claim {
                 held.claim = claim;
                 held.decided = decided;
@@ -180,14 +181,14 @@ impl DeferredVerdicts {
         unrefuted
     }
 
-    /// The next batch of verdicts to send. Each node starts at its own ring position, so that nodes
-    /// with the same verdicts contact different members first.
+    /// The next batch of verdicts to send. Each node goes through the subjects' hashes from its own onwards, and wraps
+    /// around, so that nodes with the same verdicts contact different members first.
     pub fn ask_now(&mut self, now: Instant) -> Vec<(NameHash, Deferred)> {
         let local = self.local;
         let mut asked = Vec::new();
-        let behind = (Bound::Excluded(local), Bound::Unbounded);
-        let before = (Bound::Unbounded, Bound::Included(local));
-        for range in [behind, before] {
+        let above = (Bound::Excluded(local), Bound::Unbounded);
+        let below = (Bound::Unbounded, Bound::Included(local));
+        for range in [above, below] {
             for (&member, kept) in self.kept.range_mut(range) {
                 if asked.len() < ASKED_AT_ONCE && kept.ask_at <= now {
                     kept.ask_at = now + kept.patience / ATTEMPTS;

@@ -1,7 +1,12 @@
 //! Takes a suspicion from the first missed probe to a verdict, or closes it.
 //! The [`membership`](crate::protocol::membership) module states the rule.
 //!
-//! A suspicion costs every member five to eight datagrams, and its refutation about ten.
+//! A *suspicion* is this node's own evidence against a silent member. Its *phi* is -log10 of the probability that
+//! packet loss explains the silence. A *relay* pings the member for this node, and becomes a *witness* by reporting
+//! with a *nack* that it got no ack either. Once phi rules out loss, the member is announced as suspect, after an
+//! *allowance* for its usual stalls. It is declared dead if it is still silent after the longer *pause tolerance*.
+//!
+//! An announced suspicion costs every member five to eight datagrams, and its refutation about ten.
 
 use std::time::Duration;
 
@@ -93,6 +98,8 @@ impl Membership {
         }
 
         let conditions = self.conditions(cx, member);
+        // A miss weighs less the more probes are lost anyway. The highest of three estimates applies: the measured miss
+        // rate, a floor after a stall of this node, and the share of relays that have not replied.
         let share = cx.loss.share().max(cx.health.miss_floor(cx.now));
         if let Some(suspicion) = self.suspicions.get_mut(&member) {
             let weight = context::miss_phi(share.max(suspicion.silent_share(&conditions)));
@@ -115,7 +122,7 @@ impl Membership {
         self.evaluate(cx, piggyback, prober, member);
     }
 
-    /// Handles a direct probe that another process has answered.
+    /// Handles a direct probe that another process has answered. That counts as a miss, and no stall can explain it.
     pub fn on_wrong_target(
         &mut self,
         cx: &mut Context,
@@ -134,6 +141,7 @@ impl Membership {
     fn record_silent_relay(&mut self, cx: &Context, probe: &Probe) {
         if let Some(suspicion) = self.suspicions.get_mut(&probe.target.member) {
             suspicion.note_silent_relay();
+            // Nobody has replied since the suspicion began, so this node's own link may be down.
             if suspicion.began > self.contact_at {
                 self.link.on_silent_relay(cx, suspicion);
             }
@@ -158,8 +166,8 @@ impl Membership {
             return false;
         }
 
-        // A node that has yielded its name must not speak under it. An evicted one misses acks because of its
-        // own packet loss.
+        // A silent node has yielded its name to another process, and must not speak under it. An evicted one misses
+        // acks because of its own packet loss.
         if cx.is_silent() || self.is_evicted(cx) {
             return false;
         }
@@ -177,6 +185,7 @@ impl Membership {
 
     /// Whether another suspicion may be opened. Members in maintenance have a limit of their own.
     fn has_room_for(&self, cx: &Context, accused: NameHash) -> bool {
+        // Usually nobody has a maintenance window, and there is nothing to count.
         if !cx.has_windows() {
             return self.suspicions.len() < SUSPICIONS_MAX;
         }
@@ -215,8 +224,9 @@ impl Membership {
             .take(REACHABLE_ENOUGH)
             .count();
 
-        // Without relays, the member is judged as in a cluster of two if this node cannot be the one at fault: the
-        // member is known to have stopped, or evicted members still answer.
+        // A node that reaches nobody normally gives no verdict, because it may be at fault itself. That is ruled out if
+        // the member is known to have stopped, or if evicted members still answer, although they cannot be relays. The
+        // member is then judged as in a cluster of two, which needs no witnesses.
         let has_no_relays = reachable == 0
             && (self.has_stopped(cx, member)
                 || answering.clone().any(|(other, _)| was_evicted(cx, other)));
@@ -399,6 +409,7 @@ impl Membership {
         prober: &mut Prober,
         member: NameHash,
     ) {
+        // This is read before the announcement below changes the status.
         let is_first = !cx.is_suspect(member);
         if let Some(suspicion) = self.suspicions.get_mut(&member) {
             suspicion.begin_pause_tolerance(cx.now, cx.health.awake(cx.now));
@@ -439,13 +450,14 @@ impl Membership {
             return;
         }
 
+        // The schedule orders the members in several rings, and a member observes its successor in each.
         let next = |ring| probe::successor(suspect, active, ring);
         let mut observed: Vec<NameHash> = (0..RINGS).filter_map(next).collect();
         observed.sort_unstable();
         observed.dedup();
         observed.retain(|member| !self.suspicions.contains_key(member) && !cx.is_suspect(*member));
 
-        // They have other observers, unless most of the cluster is gone.
+        // These members have other observers, so the probes are redundant unless most of the cluster is gone.
         let suspicion = self.suspicions.get(&suspect);
         let priority = if suspicion.is_some_and(Suspicion::most_relays_are_silent) {
             Priority::Detection
@@ -476,7 +488,7 @@ impl Membership {
     }
 
     /// Declares members dead that have been silent for half of `dead_retention`, whatever the evidence. An isolated
-    /// node that kept them alive for longer would resurrect them once their tombstones have expired elsewhere. Returns
+    /// node that kept them alive for longer would resurrect them once the others have forgotten their deaths. Returns
     /// those that were declared dead only because this node is isolated.
     pub fn force_overdue_verdicts(
         &mut self,
@@ -485,6 +497,7 @@ impl Membership {
         prober: &mut Prober,
     ) -> Vec<NameHash> {
         let limit = cx.staleness_limit();
+        // A node that has never had contact counts from its start.
         let contact_at = self.contact_at.max(cx.local.first_period);
         let is_cut_off = cx.now.since(contact_at) > limit;
         let is_isolated = self.isolated || (is_cut_off && cx.table.size() > 2);
@@ -551,6 +564,7 @@ impl Membership {
             return;
         };
         if entry.isolated_verdict {
+            // The member was shown as dead only because nobody answered, which is no longer so.
             self.end_isolation(cx);
         } else if entry.record.claim.status == Status::Suspect {
             // The refutation may have been lost, so keep probing until it arrives.
@@ -604,7 +618,7 @@ impl Membership {
         }
     }
 
-    /// Probes a member that others have suspected for longer than a verdict takes.
+    /// Probes a member that others have suspected for longer than a verdict takes. They may have failed themselves.
     pub fn on_foreign_suspicion(
         &self,
         cx: &mut Context,
@@ -613,8 +627,9 @@ impl Membership {
         member: NameHash,
     ) {
         if cx.is_suspect(member) && !cx.is_silent() && !self.suspicions.contains_key(&member) {
-            // Every node does this for every suspect, so it takes only spare budget.
-            let wait = if cx.backoff.factor() == 1 && prober.admits(cx, Priority::Redundant) {
+            // Every node does this for every suspect, so it uses only what the rate limit for probes has to spare.
+            let is_uncongested = cx.backoff.factor() == 1;
+            let wait = if is_uncongested && prober.admits(cx, Priority::Redundant) {
                 prober.ping(cx, piggyback, member, Purpose::Scheduled);
                 cx.config.probe_period
             } else {

@@ -1,8 +1,9 @@
 //! Verifies that a watched member's process has exited.
 //!
 //! A *watch* is an idle TCP connection to a member, which its kernel closes when the process exits. A closed watch
-//! opens an ordinary suspicion without waiting for a missed probe. Socket events add no phi, because firewalls and
-//! proxies produce them too. If the suspicion reaches the status suspect and the member's port refuses connections, the
+//! opens an ordinary suspicion without waiting for a missed probe. Socket events add nothing to *phi*, the level of
+//! evidence, because firewalls and proxies produce them too. Only failed pings do, sent directly or through other
+//! members, the *relays*. If the suspicion reaches the status suspect and the member's port refuses connections, the
 //! verdict is marked as an exit. Any ack closes the suspicion, and a death needs the same evidence as always.
 //!
 //! If a proxy dies while the member is paused, the watchers wrongly report an exit. Once the member has refuted it,
@@ -58,8 +59,8 @@ impl Membership {
         prober: &mut Prober,
         member: NameHash,
     ) {
-        // A refuted exit shows that something else, such as a proxy, can close this member's
-        // watches.
+        // A refuted exit shows that something else, such as a proxy, can close this member's watches. A member in
+        // maintenance is expected to stop. In both cases, the closed watch only brings the next probe forward.
         let distrusted = self.exits.distrusted_until.get(&member) > Some(&cx.now);
         if distrusted || cx.in_maintenance(member) {
             return self.probe_early(cx, piggyback, prober, member);
@@ -68,7 +69,7 @@ impl Membership {
         if !self.suspicions.contains_key(&member) && self.open_suspicion(cx, member, cx.now) {
             self.escalate(cx, piggyback, prober, member);
 
-            // Ask enough relays to reach the threshold in one round.
+            // Ask enough relays to reach `phi_suspect` in one round. Each failure that they report adds `miss_phi`.
             let nacks = cx.config.phi_suspect / context::miss_phi(cx.loss.share());
             let relays = (nacks as usize).clamp(EXTRA_RELAYS_MIN, EXTRA_RELAYS_MAX);
             let priority = Priority::Confirmation;
@@ -113,7 +114,8 @@ impl Membership {
         }
     }
 
-    /// Whether the watch closed, the port refused a connection and probes confirmed the silence.
+    /// Whether the watch closed, the port refused a connection and probes confirmed the silence. An isolated node
+    /// reports no exit, and none is reported of a member in maintenance.
     pub(in crate::protocol::membership) fn is_exit_verified(
         &self,
         cx: &Context,
@@ -146,8 +148,9 @@ impl Membership {
             return false;
         }
 
-        // A watch moves on to another member only after a verdict, so a later exit finds no watch to close. The closed
-        // watches vouch for it if this node lost its last contact at most two pause tolerances after them.
+        // Suppose that the two watched members exit, and `member` follows a moment later. A watch moves on only after
+        // a verdict, so `member` had none to close. The two closed watches vouch for its exit, provided that this
+        // node's last reply from anybody came at most two pause tolerances after they closed.
         let is_recent = |at| self.contact_at.since(at) <= 2 * cx.config.pause_tolerance;
         let signal = self.exits.signals.get(&member);
         let is_exit = signal.is_some_and(|signal| signal.suspicion_began == suspicion.began)
@@ -157,8 +160,8 @@ impl Membership {
         is_exit
     }
 
-    /// Drops the recorded origin of a verdict that `change` outdates. If that verdict was an exit and the same process
-    /// is alive, its closed watches are distrusted.
+    /// Drops the *origin* of a verdict that `change` outdates: the record of how that verdict came about. If it was an
+    /// exit and the same process is alive, the exit was false, so the member's closed watches are distrusted.
     pub(super) fn review_origin(&mut self, cx: &mut Context, member: NameHash, change: &Change) {
         let outdated = cx.take_outdated_origin(member, change.after);
         let distrusted = &mut self.exits.distrusted_until;

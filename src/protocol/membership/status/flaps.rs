@@ -1,8 +1,8 @@
 //! Extends the pause tolerance of members that were wrongly declared dead.
 //!
-//! A member that once paused for longer than the tolerance is likely to do so again, so each false
-//! death doubles its tolerance for a while. Members that return in a group are not counted, since
-//! that indicates a partition.
+//! The *pause tolerance* is the time for which a suspect may stay silent before it can be declared dead. A member that
+//! once paused for longer is likely to do so again, so each false death doubles its tolerance for a while. Members that
+//! return in a group are not counted, since that indicates a partition.
 
 use std::time::Duration;
 

@@ -1,9 +1,11 @@
 //! Handles the loss of contact with all members.
 //!
 //! A node that reaches nobody cannot tell their failure from its own, so it keeps its verdicts to itself: it shows the
-//! members as dead, but does not gossip that. After half of the dead retention they become ordinary ones, so that it
-//! cannot bring back members that the cluster has forgotten. Only a member that is known to have stopped is declared
-//! dead without witnesses.
+//! members as dead, but does not gossip that. After half of `dead_retention` these verdicts become ordinary ones, so
+//! that the node cannot bring back members that the cluster has forgotten.
+//!
+//! An ordinary verdict needs *witnesses*: members that ping the suspect for this node, as *relays*, and get no answer
+//! either. Only a member that is known to have stopped is declared dead without them.
 //!
 //! An exit is known if the *watch*, an idle TCP connection to the member, has closed and the member's host refuses new
 //! ones. A refusal alone could come from a firewall. The node first waits for witnesses, so such a verdict comes up to
@@ -56,6 +58,7 @@ impl Membership {
         &mut self,
         cx: &mut Context,
     ) {
+        // The conditions match `evaluate_isolated`: a cluster of two is exempt, and the wait is the same.
         if cx.table.size() > 2 && cx.now.since(self.contact_at) >= 2 * cx.config.pause_tolerance {
             for member in cx.table.active().to_vec() {
                 self.declare_unreachable(cx, member);
@@ -114,6 +117,7 @@ impl Membership {
         };
 
         let member = probe.target.member;
+        // A verdict is held up once most relays are silent. An isolated node pings the relay in any case.
         let is_held_up =
             |suspicion: &Suspicion| suspicion.silent_share(&self.conditions(cx, member)) > 0.5;
         let priority = match self.suspicions.get(&member) {

@@ -29,9 +29,11 @@ const CORRECTED_MAX: usize = 32;
 const NEIGHBOUR_SHARE: f64 = 0.25;
 
 impl Membership {
-    /// The time that `member` gets to refute the current sender's accusation, or `None` if that is believed at once. A
-    /// real failure is suspected before it is a death. A claim that `skips_suspicion` is therefore more doubtful, and
-    /// can wait longer without delaying the usual detection.
+    /// The time that `member` gets to refute the current sender's accusation, or `None` if that is believed at once.
+    ///
+    /// A real failure normally arrives first as a suspicion, and then as a death. A claim that `skips_suspicion` is
+    /// therefore more doubtful. It gets the long wait of a healing partition, `heal_hold`, which does not delay the
+    /// usual detection.
     fn time_to_refute(
         &self,
         cx: &Context,
@@ -107,8 +109,8 @@ impl Membership {
         let held = entry.record.claim;
         let claim = incoming.record.claim;
         let is_accusation = matches!(claim.status, Status::Suspect | Status::Dead);
-        // A death with more strikes is an eviction for packet loss. Its subject accepts that, so there is nothing to
-        // wait for.
+        // A running member refutes a suspicion, a death and its removal (`forgotten`). A death with more `strikes` is
+        // an eviction for packet loss, however. Its subject accepts that, so there is nothing to wait for.
         let is_refutable = claim.forgotten || (is_accusation && claim.strikes == held.strikes);
         let is_news = held.status.is_active() && claim.process() == held.process() && claim > held;
         if !is_refutable || !is_news {
@@ -119,6 +121,7 @@ impl Membership {
         let Some(mut patience) = self.time_to_refute(cx, member, skips_suspicion) else {
             return false;
         };
+        // A death from another site also waits until a pause can no longer explain the silence seen from here.
         if claim.status == Status::Dead && !claim.forgotten && is_nearer_than_sender(cx, member) {
             patience = patience.max(remaining_tolerance(cx, entry));
         }
@@ -135,8 +138,8 @@ impl Membership {
         self.misdated.clear();
     }
 
-    /// Notes a death that the sender dates later than this node. Fingerprints ignore ages, so
-    /// without a correction the sender would list the member for longer than everybody else.
+    /// Notes a death that the sender dates later than this node. The hashes by which members compare their tables
+    /// ignore such dates, so without a correction the sender would list the member for longer than everybody else.
     pub(super) fn check_age(&mut self, cx: &Context, member: NameHash, incoming: &RecordUpdate) {
         if self.misdated.len() < CORRECTED_MAX && cx.table.is_younger(cx.now, incoming) {
             self.misdated.push(member);
@@ -266,7 +269,7 @@ fn ask_for_refutation(cx: &mut Context, prober: &mut Prober, member: NameHash, v
         return;
     };
     if cx.needs_tcp(member) {
-        // The ack carries the refutation.
+        // UDP does not reach the member, so the verdict rides on a ping, whose ack carries the refutation.
         let timeout = probe::ack_timeout(cx, member);
         prober.ping_with(cx, (to, target), Purpose::Contact, timeout, gossip);
     } else {
@@ -287,8 +290,9 @@ pub fn answer_accuser(cx: &mut Context, news: &News) {
     }
 }
 
-/// Tells a member of its death, if a join has shown it `running`, but this node's expired record of that death still
-/// outranks the news. Expired records are not gossiped, so the member would not learn of it otherwise.
+/// Tells a member of its death, so that it can refute it. A join has shown the member `running`, but this node still
+/// has an expired record of its death, which outranks that news. Expired records are not gossiped, so the member would
+/// not learn of it otherwise.
 pub fn invite_refutation(cx: &mut Context, running: &Record) {
     let member = running.name.hash();
     let claim = running.claim;

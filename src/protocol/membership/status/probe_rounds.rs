@@ -4,8 +4,12 @@
 //! therefore delays a verdict and does not lower its thresholds.
 //!
 //! Each [`Phase`] of a suspicion has its own kind of round. Those of the open phase are called *stages*, and ask more
-//! and more relays. The [`membership`](crate::protocol::membership) module defines phi, relays, witnesses and the pause
-//! tolerance.
+//! and more *relays*: members that ping the suspect for this node. Once packet loss is ruled out, light rounds look for
+//! a sign of life during the *pause tolerance*. *Final* rounds then gather the evidence for a death. The
+//! [`membership`](crate::protocol::membership) module defines that evidence, phi, and the witnesses.
+//!
+//! The *budget* is the rate limit on this node's probes, which admits them by priority. The *awake clock* stops while
+//! this node is stalled. `cx.backoff.delay()` is the queueing delay under congestion.
 
 use std::time::Duration;
 
@@ -46,7 +50,7 @@ const TINY_CLUSTER_ROUND: Duration = Duration::from_millis(250);
 const MAINTENANCE_ROUND: Duration = Duration::from_secs(10);
 /// The relays per round during the pause tolerance. Few are needed, because these rounds only look for a sign of life.
 const ROUND_RELAYS: usize = 2;
-/// The stage of the first TCP ping, and the rounds between later ones, in case only UDP is blocked.
+/// The stage of the first TCP (*stream*) ping, and the rounds between later ones, in case only UDP is blocked.
 pub(super) const STREAM_STAGE: usize = 2;
 const STREAM_ROUNDS: u32 = 4;
 /// The number of quick rounds after the pause tolerance, and the maximum relays per round. The quick rounds follow each
@@ -88,8 +92,8 @@ impl Membership {
 
         let phase = suspicion.phase;
         match phase {
+            // `escalate` checks the budget itself, at a lower priority than the other rounds.
             Phase::Open => self.escalate(cx, piggyback, prober, member),
-            // `escalate` checks the budget itself, at a lower priority.
             _ if !self.admits_round(cx, prober, Priority::Detection) => {
                 self.postpone_round(cx, member)
             }
@@ -254,6 +258,7 @@ impl Membership {
 
         let is_first = matches!(suspicion.phase, Phase::Suspect { .. });
         suspicion.begin_final_round();
+        // The missing heartbeats are one piece of evidence, so only the first final round adds them.
         if is_first {
             suspicion.add_heartbeat_phi(heartbeats);
         }
@@ -324,7 +329,7 @@ impl Membership {
         other != member && !absent && !self.suspicions.contains_key(&other)
     }
 
-    /// Chooses among the observers of `member` and random eligible members.
+    /// Chooses relays among random eligible members and the *observers* of `member`, which probe it regularly.
     fn choose_relays(&self, cx: &mut Context, member: NameHash, wanted: usize) -> Vec<NameHash> {
         let active = cx.table.active();
         let observers = probe::observers(member, active);

@@ -33,8 +33,8 @@ impl Membership {
         }
     }
 
-    /// Declares that `member` has left, because it has not returned from its restart in a cluster where that means a
-    /// scale-down.
+    /// Declares that `member` has left, because it has not returned from its restart. This is for clusters whose
+    /// members also announce a restart when they are removed for good, as pods do.
     pub fn declare_left(
         &mut self,
         cx: &mut Context,

@@ -1,8 +1,11 @@
 //! Applies status changes, whether decided here or received, and refutes claims about this node.
 //!
-//! A *claim* is a member's status together with the generation and incarnation to which it applies. A *tombstone* is
-//! the record of a member that is gone. This module also forgets *ephemeral* members, which have asked for that, soon
-//! after they have died or left.
+//! A *claim* is a member's status together with the generation and incarnation to which it applies. A restart raises
+//! the *generation*, and a member *refutes* a false claim by raising its *incarnation*. Claims are ordered, and the
+//! greater one wins. A *tombstone* is the record of a member that is gone. A *forgotten* member has been removed for
+//! good, and is not even shown as gone. A *fingerprint* is the hash by which members compare their tables.
+//!
+//! This module also forgets *ephemeral* members, which have asked for that, soon after they have died or left.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,7 +49,8 @@ impl Membership {
         let entry = cx.table.get(incoming.member)?;
         let claim = incoming.claim(&entry.record.claim)?;
         let held = entry.record.claim;
-        // An incarnation far beyond the last one is refused, so that a refutation stays possible.
+        // An incarnation or an eviction count (`strikes`) far beyond the last one is refused. A claim at the highest
+        // incarnation could never be refuted.
         if !held.incarnation.accepts(claim.incarnation) || !held.accepts_strikes(claim) {
             cx.reject(Rejection::Incarnation);
             return None;
@@ -60,6 +64,7 @@ impl Membership {
             return None;
         }
 
+        // A status update carries no heartbeat, so the record gets the lowest heartbeat version.
         Some(RecordUpdate {
             age: incoming.age,
             ..state_update(&entry.record, Version::default(), claim)
@@ -105,6 +110,7 @@ impl Membership {
             self.report_conflict(cx, member, incoming);
         }
         let Some(change) = cx.merge(incoming) else {
+            // The record is no news, so its sender may be the one that needs a correction.
             gossip.on_duplicate(cx, member, &incoming.record);
             self.answer_with_tombstone(cx, member, incoming);
             self.check_age(cx, member, incoming);
@@ -127,8 +133,9 @@ impl Membership {
 
     /// Declares the process in `incoming` dead if the table lists it as active. Returns whether it did.
     ///
-    /// That process was listed from a digest of its metadata, which does not show the wire version. Its tombstone gets
-    /// the metadata, by which this node recognizes and refuses the refutation.
+    /// Such a process was listed when only a digest of its metadata was known, which does not show the wire version.
+    /// It is running, so it will refute its death. The metadata is therefore stored in its tombstone, where it lets
+    /// this node recognize the process and refuse the refutation.
     fn expel_incompatible(
         &mut self,
         cx: &mut Context,
@@ -248,7 +255,8 @@ impl Membership {
         }
     }
 
-    /// Gossips a tombstone for `member`, which is in the table or is the `stored` record.
+    /// Removes `member` for good, and gossips its tombstone. If the table no longer has the member, the tombstone is
+    /// made from the `stored` record.
     pub fn declare_forgotten(
         &mut self,
         cx: &mut Context,
@@ -328,7 +336,7 @@ impl Membership {
     ) {
         self.apply_locally(cx, prober, member, change, evidence);
 
-        // The broadcast tree spreads large metadata, so only a changed claim still needs a push.
+        // Large metadata spreads along a broadcast tree instead of by gossip. Only a changed claim then needs a push.
         let is_broadcast = change.metadata && gossip.continue_broadcast(cx, member);
         if is_broadcast && change.before == Some(change.after) {
             return;
@@ -369,6 +377,7 @@ impl Membership {
             }
         }
 
+        // Any change but a suspicion of the same process settles this node's own suspicion.
         if new_process || after.status != Status::Suspect {
             cx.timers.cancel(Timer::ForeignSuspicion(member));
             let outcome = if after.status == Status::Dead {
@@ -418,7 +427,7 @@ impl Membership {
         }
     }
 
-    /// Forgets the ephemeral `member`, whose retention has ended. Only an admitted node may gossip that.
+    /// Forgets the ephemeral `member`, whose retention has ended. Only a node that is `Ready` may gossip that.
     ///
     /// The result is an ordinary tombstone. A member that was only cut off returns by itself.
     pub fn on_retention_timer(

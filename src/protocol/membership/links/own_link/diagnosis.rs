@@ -6,7 +6,7 @@
 //!
 //! | Condition | Rules out |
 //! |---|---|
-//! | A tenth of the replies is missing, and each witness's share far exceeds that of the nacks | Loss everywhere, and lossy witnesses |
+//! | A tenth of the replies is missing, and each witness's replies go missing far more often than nacks arrive | Loss everywhere, and lossy witnesses |
 //! | Losses and replies keep alternating | Cuts and bursts |
 //! | No other peer answers pings much more reliably | A lossy link between sites |
 //! | The other peers mostly reach the witnesses | A bad switch under most hosts |
@@ -17,8 +17,8 @@
 //! a fault. It therefore costs little on a network that is lossy everywhere, where all members run it.
 //!
 //! # Limits
-//! A node that loses about nine round trips in ten spends its probe budget on suspicions, and proves nothing.
-//! It is evicted instead, unless a peer behind the same link protects it. Both then report the loss.
+//! A node that loses about nine round trips in ten uses up its rate limit for probes on suspicions, and proves nothing.
+//! The cluster evicts it instead, unless a peer behind the same link reaches it reliably. Both then report the loss.
 
 use std::time::Duration;
 
@@ -50,9 +50,11 @@ const OTHERS_CONTRAST: f64 = 2.0;
 const WITNESS_PHI: f64 = 5.0;
 /// The phi that settles a question about the other peers.
 const OTHERS_PHI: f64 = 3.0;
-/// The part of the witnesses' share that an affected peer is expected to lose. It allows for an overestimate.
+/// If this node's link is at fault, pings to any peer are lost about as often as the witnesses' replies. Only this part
+/// of that share is expected, in case the test has overestimated it.
 const AFFECTED_PART: f64 = 0.75;
-/// The runs of losses that each witness needs, relative to independent losses. Bursts make fewer and longer runs.
+/// A *run* is a series of consecutive losses. Each witness needs at least this part of the runs that independent losses
+/// would make. Bursts make fewer and longer runs.
 const RUNS_PART_MIN: f64 = 0.5;
 /// The number of losses, nacks or slow TCP pings that is not put down to chance.
 const SEVERAL: usize = 3;
@@ -76,6 +78,7 @@ pub(super) enum Finding {
 #[derive(Clone, Debug)]
 pub(super) struct LinkTest {
     witnesses: [NameHash; 2],
+    /// The remaining peers, which get the direct UDP pings and the cross-checks.
     others: Vec<NameHash>,
     rounds: Vec<Round>,
 }
@@ -94,7 +97,7 @@ impl LinkTest {
         self.rounds.iter().map(Round::datagrams).sum()
     }
 
-    /// Sends those of the `probes` for which the budget has room.
+    /// Sends those of the `probes` for which the rate limit has room.
     pub fn run_round(
         &mut self,
         cx: &mut Context,
@@ -150,6 +153,8 @@ impl LinkTest {
         let matured = Results::until(&self.rounds, now.before(MATURITY));
         let losses = matured.losses(Kind::Witness);
 
+        // The test goes deeper if the losses far exceed the nacks. It ends if enough probes have shown no such loss, or
+        // if the witnesses lose packets between themselves. Otherwise it asks one more witness.
         let suggests_fault = losses.failed >= SEVERAL
             && losses.share() >= SUGGESTIVE_SHARE.max(WITNESS_CONTRAST * nacks.share());
         let finding = if suggests_fault {
@@ -173,7 +178,8 @@ impl LinkTest {
         let undecided = self.undecided_peers(&results);
 
         // A peer that loses far fewer pings than the witnesses shows that the fault lies beyond this node's link.
-        // The immature rounds may count here, because the replies that are still due only make a peer look worse.
+        // The latest rounds may count here, because the replies that are still due only make a peer look worse. The
+        // lower of the witnesses' two shares is used for the same reason: those replies inflate the latest one.
         let latest = Results::until(&self.rounds, now).without_cuts();
         let share = losses.share().min(latest.losses(Kind::Witness).share());
         let has_unaffected_peer = undecided.iter().any(|&peer| {
@@ -181,23 +187,25 @@ impl LinkTest {
             binomial_phi(tried, failed, AFFECTED_PART * share) >= OTHERS_PHI
         });
 
-        // Without the cuts, either no probes or hardly any losses may remain.
+        // Cuts prove no packet loss. Leaving them out may remove every probe, or nearly every loss.
         let is_cut_off = losses.tried == 0 && matured.losses(Kind::Witness).tried >= TRIES;
         let was_only_cut = losses.tried >= TRIES && losses.share() < SUGGESTIVE_SHARE / 2.0;
         if is_cut_off || was_only_cut || has_unaffected_peer {
             return Finding::Unproven;
         }
 
-        // A faulty link delays TCP pings too, which a limit on UDP would not.
+        // A faulty link delays TCP pings too, which a limit on UDP would not. A slow ping counts as `failed`.
         let tcp_pings = results.slow_tcp_pings(now);
         let needs_tcp = tcp_pings.failed < SEVERAL && tcp_pings.tried < TRIES;
 
         // Cross-checks show whether the other peers reach the witnesses, or share a bad switch with this node.
+        // They go on until the others clearly do better than this node, or until enough have been tried.
         let others_nacks = results.nacks(Kind::CrossCheck);
         let are_others_connected = losses.share() >= OTHERS_CONTRAST * others_nacks.share();
-        let is_clear = are_others_connected && losses.phi_of_exceeding(others_nacks) >= OTHERS_PHI;
+        let is_contrast_proved =
+            are_others_connected && losses.phi_of_exceeding(others_nacks) >= OTHERS_PHI;
         let needs_cross_checks = !self.others.is_empty()
-            && !is_clear
+            && !is_contrast_proved
             && results.losses(Kind::CrossCheck).tried < 2 * TRIES;
 
         // The test ends when every question is settled. Until then, the next round probes the open ones.
@@ -245,7 +253,7 @@ impl LinkTest {
             && self.witnesses.iter().all(is_affected)
     }
 
-    /// The other peers that have not lost several pings.
+    /// The other peers that may yet prove unaffected by the loss, because they have not lost several pings.
     fn undecided_peers(&self, results: &Results<'_>) -> Vec<NameHash> {
         let others = self.others.iter().copied();
         others

@@ -1,10 +1,8 @@
 //! The lifetime of the *mark* that a node publishes when its own network link has proved faulty. Lookups prefer the
 //! instances of unmarked members.
 //!
-//! A fault that is proved again renews its mark. One that returns after its mark has ended is a *relapse*, and
-//! doubles the length.
-//!
-//! A fault is a relapse if it returns within an hour. A mark lasts at most 32 minutes after a repair.
+//! A fault that is proved again renews its mark. One that returns within an hour after its mark has ended is a
+//! *relapse*, and doubles the length. A mark lasts at most 32 minutes after a repair.
 
 use std::time::Duration;
 
@@ -28,7 +26,7 @@ pub(super) enum Fault {
 }
 
 impl Fault {
-    /// The value of the attribute.
+    /// The name of the fault in the published mark.
     pub fn word(self) -> &'static str {
         match self {
             Fault::Loss => "loss",

@@ -4,8 +4,8 @@
 //! repeat a missed probe. The outage ends with the next reply from any member. A bad link to another site causes none,
 //! because the node's neighbours keep answering.
 //!
-//! An outage counts only if the peers suspected this node during it. They need each other's confirmation for that,
-//! which shows that their own links worked meanwhile.
+//! An outage counts only if the peers suspected this node during it. A suspicion needs confirmation by other peers,
+//! so it shows that they still reached each other, and that the fault was on this node's side.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -31,6 +31,7 @@ struct Start {
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Outages {
+    /// The start of the outage that is under way.
     current: Option<Start>,
     /// The start and the end of the latest outage, until it counts.
     latest: Option<(Instant, Instant)>,
@@ -42,6 +43,7 @@ pub(super) struct Outages {
 
 impl Outages {
     pub fn on_silent_relay(&mut self, cx: &Context, suspicion: &Suspicion) {
+        // Every active peer but the suspect can be a relay.
         let relays = cx.table.active().len().saturating_sub(1);
         if suspicion.silent_relays() >= relays.min(SILENT_RELAYS) {
             self.current.get_or_insert(Start {
@@ -51,6 +53,7 @@ impl Outages {
         }
     }
 
+    /// Ends the current outage, because a member has replied.
     pub fn on_contact(&mut self, cx: &Context) {
         let Some(start) = self.current.take() else {
             return;

@@ -32,6 +32,7 @@ const PEERS_ASSUMED: usize = 4;
 pub(super) fn widespread_loss(cx: &Context, log: &ProbeLog) -> Option<f64> {
     let own_site = cx.site_of(cx.local.hash);
     let mut all = Tally::default();
+    // These are the probes within this node's site, or all probes if it has no site tags.
     let mut nearby = Tally::default();
     let mut peers = BTreeMap::<NameHash, Tally>::new();
     for sample in log.settled(cx, WINDOW_PERIODS) {

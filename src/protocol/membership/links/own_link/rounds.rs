@@ -41,6 +41,7 @@ struct Sample {
     kind: Kind,
     /// The member from which the reply is expected.
     peer: NameHash,
+    /// `None` until a reply arrives.
     round_trip: Option<Duration>,
     is_nacked: bool,
 }
@@ -143,17 +144,19 @@ impl Tally {
         self.failed as f64 / self.tried.max(1) as f64
     }
 
-    /// The phi against this series starting to fail no more often than the `other`.
-    ///
     /// The evidence that this series fails more often than the `other`, as -log10 of the probability that chance
     /// explains the difference.
+    ///
+    /// It counts runs instead of failures, so that a burst counts once. Each success is a chance for a run to begin, so
+    /// two equally good series would share the runs as they share the successes. The result measures how far the
+    /// `other` falls short of its part.
     pub fn phi_of_exceeding(self, other: Tally) -> f64 {
         let successes = self.successes() + other.successes();
         let other_part = other.successes() as f64 / successes.max(1) as f64;
         binomial_phi(self.runs + other.runs, other.runs, other_part)
     }
 
-    /// The expected number of runs if the failures were independent.
+    /// The expected number of runs if the failures were independent: one for each success that a failure follows.
     pub fn independent_runs(self) -> f64 {
         self.successes() as f64 * self.share()
     }
@@ -212,7 +215,8 @@ impl<'a> Results<'a> {
         Tally::of(replies.map(|sample| sample.is_nacked))
     }
 
-    /// The TCP pings that took much longer than datagrams, which a stall or distance would delay as well.
+    /// The TCP pings, of which those count as failed that seem to have been retransmitted. They are compared with the
+    /// datagrams of their round, because a stall or a long distance delays both alike.
     pub fn slow_tcp_pings(&self, now: Instant) -> Tally {
         let indirect = self.samples_of(Kind::Witness);
         let fastest = indirect.filter_map(|sample| sample.round_trip).min();
