@@ -2,8 +2,9 @@
 //!
 //! # The detector's rule
 //!
-//! A missed probe opens a suspicion. Its *phi* is -log10 of the probability that packet loss alone would make a
-//! running member so silent:
+//! A missed probe opens a suspicion. This node then asks other members, the *relays*, to ping the member too. Each
+//! replies with an ack or, if it gets no answer, a *nack*. This node and its relays are the *observers*. The *phi* of
+//! the suspicion is -log10 of the probability that packet loss alone would make a running member so silent:
 //!
 //! ```text
 //! phi = sum of -log10(miss rate) over this node's missed pings and the witnesses' nacks + heartbeat phi
@@ -17,20 +18,22 @@
 //! | miss rate | The share of an observer's probes that time out. One miss adds at most 2 | [`miss_phi`](super::context::miss_phi) |
 //! | sum | Each observer adds a limited amount, at a limited pace | [`suspicion`] |
 //! | witness | A relay that this node reaches, and that gets no ack either. Fewer suffice if fewer are reachable | [`suspicion`] |
-//! | heartbeat phi | The excess over the other members' median, at most 2. It counts only for a death, among 3 to 20 members | [`heartbeat_phi`](super::common::heartbeat_phi), [`probe_rounds`] |
+//! | heartbeat phi | The phi of the member's missing heartbeats, less the other members' median, and at most 2. It counts only for a death, among 3 to 20 members | [`heartbeat_phi`](super::common::heartbeat_phi), [`probe_rounds`] |
 //! | allowance | The silence that one of the member's usual stalls could explain | [`allowance`] |
-//! | pause tolerance | Starts when phi and the witnesses suffice for `suspect`. False deaths extend it | [`probe_rounds`], [`flaps`] |
+//! | pause tolerance | The time for which the member may merely be paused. It starts when phi and the witnesses suffice for `suspect`. False deaths extend it | [`probe_rounds`], [`flaps`] |
+//! | late phi | The phi that accrues after the pause tolerance. It includes the heartbeat phi, and has no limit per observer | [`suspicion`] |
 //! | death threshold | `phi_dead`, or more where the cluster would expect over one false death a year | [`detector`] |
 //!
 //! [`probe_rounds`] sends the probes, [`Suspicion::verdict`] compares the evidence with the thresholds, and
-//! [`detector`] pushes the verdicts to all members. Late phi includes the heartbeat phi, and has no limit per observer.
+//! [`detector`] pushes the verdicts to all members. `phi_suspect`, `phi_dead` and `phi_late` are settings.
 //!
 //! Three rules keep an observer's own problems from counting against the member:
 //!
 //! - A local miss counts only after another member has replied, which shows that the local link works. A reply that
-//!   follows the timeout validates only the latest miss, and only within a second of its ping. In a cluster of two, a
-//!   miss counts at once.
-//! - For a while after a local stall, a node's miss rate is at least 0.5, both for its own pings and in its nacks.
+//!   follows the timeout validates only the latest miss, and only within a second of its ping, so that the end of a
+//!   local outage does not turn all its misses into evidence. In a cluster of two, a miss counts at once.
+//! - For a while after a local stall, a node's miss rate is at least 0.5, both for its own pings and in its nacks. Each
+//!   miss then adds at most 0.3.
 //! - In the late window, which follows the pause tolerance, the miss rate is at least the share of silent relays: those
 //!   that sent neither an ack nor a nack. This needs six results from relays, and does not apply to a cluster of two.
 //!

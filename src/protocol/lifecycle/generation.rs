@@ -1,10 +1,12 @@
 //! Takes a later generation without a restart.
 //!
-//! An incarnation refutes a suspicion or a death. A tombstone, a leave or the record of a later run outranks every
-//! incarnation, so a running node answers those with a *raise*: a new generation. The node raises on its own if that
-//! record describes no running process. Otherwise it asks to join again, and the admitting member first probes that
-//! process. A node that was reverted to a snapshot also raises, because it may have used the numbers of its user events
-//! before.
+//! A *generation* numbers the runs of a node, and an *incarnation* counts within one. A node refutes a suspicion or a
+//! death with a higher incarnation. A tombstone, a leave or the record of a later run outranks every incarnation, so a
+//! running node answers those with a *raise*: a new generation. The node raises on its own if that record describes no
+//! running process. Otherwise it asks to join again, and the admitting member first probes that process.
+//!
+//! A node that was *reverted* to a snapshot also raises. The run that the revert discarded may have published user
+//! events under the numbers that this node uses next, and members would drop the new events as duplicates.
 //!
 //! A *copy*, which is a process that started from a copy of the data directory, can also spread its later generation
 //! without such a probe, for example when members join through it. An original that has not been away then supersedes
@@ -43,14 +45,16 @@ impl Presence {
         }
     }
 
-    /// Whether the cluster has recently had no reason to replace this node.
+    /// Whether this node is in contact, and has not just returned from a silence. The cluster has then had no reason to
+    /// declare it dead and replace it.
     fn is_unbroken(&self, cx: &Context) -> bool {
         let is_recent = |at| is_recent(cx, at);
         self.heard_at.is_some_and(is_recent) && !self.returned_at.is_some_and(is_recent)
     }
 }
 
-/// Whether `at` is within the pause tolerance, plus the probe period that passes between contacts anyway.
+/// Whether `at` is within the pause tolerance, which is the silence that members allow before a death, plus the probe
+/// period that passes between contacts anyway.
 fn is_recent(cx: &Context, at: Instant) -> bool {
     cx.now.since(at) <= cx.config.pause_tolerance + cx.config.probe_period
 }
@@ -152,9 +156,10 @@ impl Generations {
         // A generation beyond this node's own belongs to a later run, so this node's state is from the past.
         let Piggyback { gossip, events, .. } = piggyback;
         if past > cx.local.generation {
-            events.note_revert(cx, None);
+            let known_reused_number = None;
+            events.note_revert(cx, known_reused_number);
         }
-        // After a revert, `next` is reserved for the events that are renumbered.
+        // After a revert, the node skips `next` and publishes its doubtful events again under it. See `RAISE_STEP`.
         let next = Generation(past.0 + 1);
         let generation = Generation(next.0 + u64::from(events.is_reverted()));
 
@@ -184,6 +189,7 @@ impl Generations {
         // An eviction for packet loss applied only to the old generation.
         membership.cancel_quarantine();
         if cx.run_state == RunState::Ready {
+            // Metadata changes that were withheld to be sent as one go out with the new record.
             gossip.flush_local(cx);
             gossip.publish(cx, cx.local.hash, Form::Record, Urgency::First);
         }

@@ -59,8 +59,8 @@ pub struct Joins {
     pub held: HeldJoins,
     /// Whether a member has admitted this node.
     admitted: bool,
-    /// Whether this node is joining for the first time, as of the last command. It then skips the user events that were
-    /// published before, and says so in its join request.
+    /// Whether this node is joining for the first time, as of the last `review`. It then skips the user events that
+    /// were published before, and says so in its join request.
     is_new_member: bool,
     /// The earliest time of the next join through a member.
     next_member_join_at: Instant,
@@ -87,7 +87,7 @@ impl Joins {
         self.admitted
     }
 
-    /// Whether any member has accepted this node's generation.
+    /// Whether any member has accepted this node's generation, by admitting this node or by probing it.
     pub fn was_accepted(&self) -> bool {
         self.admitted || self.clock.was_pinged()
     }
@@ -105,7 +105,7 @@ impl Joins {
         self.clock.was_latest_join_refused() || self.seeds.all_refuse()
     }
 
-    /// Updates what the next join request says about this node. Runs after every command.
+    /// Updates what the next join request says about this node. Runs after every call into the core.
     pub(super) fn review(&mut self, cx: &Context, events: &UserEvents) {
         self.is_new_member = cx.run_state == RunState::Joining && events.is_new_member();
     }
@@ -315,9 +315,11 @@ impl Joins {
             return;
         };
 
+        // This tells a seed that is alone that a cluster exists, so that it fetches the table in turn.
         let has_peers = !cx.table.active().is_empty();
         // Ask the seed for a notice if it must first probe the holder of this name. Without one, this node would take
         // the delay for a frozen seed, and could meanwhile found a second cluster with its own joiners.
+        // The notice takes the place of the answer, so the request that follows it must not ask for another.
         let wants_notice = would_found(cx, rejoin) && !self.seeds.is_checking_name(seed);
         let marks = [
             has_peers.then_some(Extension::HAS_PEERS),
@@ -367,6 +369,7 @@ impl Joins {
             member,
             address: cx.address_of(member).unwrap_or(address),
         };
+        // A seed that may be a load balancer is joined through repeatedly, but only the first admission is reported.
         let is_first = self
             .seeds
             .on_admitted(address, contact, cx.now, &mut cx.rngs.join);
@@ -412,7 +415,8 @@ impl Joins {
         }
     }
 
-    /// Follows the redirect of a seed that is overloaded, or about to check the name.
+    /// Follows the redirect of a seed that is overloaded. The notice that `send_join` asks for is a redirect too: it
+    /// says that the seed must probe the holder of this name, and where to repeat the request.
     pub fn on_busy(&mut self, cx: &mut Context, rejoin: &Rejoin, address: SocketAddr, busy: &Busy) {
         if busy.extensions.has(Extension::NAME_CHECK) {
             situation::note("seed-announces-a-name-check");
@@ -437,6 +441,7 @@ impl Joins {
         address: SocketAddr,
     ) {
         let is_own = is_own_address(cx, address);
+        // A load balancer may lead elsewhere next time, so any address but the own one must lead here several times.
         let is_conclusive = self
             .seeds
             .on_itself(address, is_own, cx.now, &mut cx.rngs.join);

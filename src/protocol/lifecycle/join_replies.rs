@@ -2,6 +2,9 @@
 //! These are an admission, the demand for a later generation, and a refusal that names a *holder*: the record that the
 //! cluster has under this node's name.
 //!
+//! A *generation* numbers the runs of a node, and a later one outranks every record of an earlier one. To *raise* is to
+//! take a later generation without a restart.
+//!
 //! This module has no state. It updates the [`conflict`](super::conflict) and the [`generation`](super::generation),
 //! and leaves the retries to [`join`](super::join).
 
@@ -29,6 +32,7 @@ impl Lifecycle {
         seed: SocketAddr,
         member: NameHash,
     ) {
+        // An admission shows that the name is this node's, so any conflict over it has ended.
         self.conflict.end(cx);
         self.joins
             .on_joined(cx, &self.rejoin, piggyback, seed, member);
@@ -51,8 +55,9 @@ impl Lifecycle {
     ) {
         let JoinRoute { seed, asked } = route;
 
-        // The cluster has forgotten this node, and only a later generation outranks that tombstone. A running member
-        // first treats it like a gossiped one, which also tells the application that it was forgotten.
+        // The cluster has forgotten this node, and keeps a tombstone under its name. Only a later generation outranks
+        // that. A node that still runs as a member among others first handles the tombstone as if gossip had brought
+        // it, which also tells the application that it was forgotten.
         if refused.reason == RefusalCode::FORGOTTEN
             && let Some(tombstone) = refused.holder.iter().next()
         {
@@ -87,7 +92,8 @@ impl Lifecycle {
         let reason = match refused.reason {
             RefusalCode::CLUSTER => RefusalReason::Cluster,
             RefusalCode::NAME_CONFLICT => {
-                // This node does not yield to a clone of its own disk that it is about to supersede.
+                // This node yields only to a valid record of its own name. It does not yield to a process that has
+                // started from a copy of its disk, if it is about to outrank that copy by a raise.
                 let must_yield_to = |holder: &&RecordUpdate| {
                     holder.record.name.hash() == cx.local.hash
                         && cx.check_record(&holder.record).is_ok()
@@ -106,6 +112,7 @@ impl Lifecycle {
         };
 
         self.joins.on_refused(cx, &self.rejoin, seed, reason);
+        // If this node has yielded to such a copy, the retry that was just scheduled is postponed.
         if reason == RefusalReason::NameConflict {
             self.wait_for_copy(cx);
         }
@@ -121,7 +128,8 @@ impl Lifecycle {
         route: JoinRoute,
         generation: Generation,
     ) {
-        // The peer lists this very process at its old address, so a new generation is not needed.
+        // This node was admitted with that generation and has since changed its address. The peer has thus probed this
+        // very process at the old one, and needs the new address rather than a new generation.
         if self.joins.is_admitted()
             && self.address.has_moved(cx)
             && generation == cx.local.generation
@@ -132,7 +140,8 @@ impl Lifecycle {
         self.rejoin_past(cx, piggyback, membership, route.seed, generation);
     }
 
-    /// Repeats the join through `address` with a generation after `generation`.
+    /// Repeats the join through `address` with a generation after `generation`. If a raise is not allowed now, as
+    /// during its backoff, the join counts as refused and is retried later.
     fn rejoin_past(
         &mut self,
         cx: &mut Context,

@@ -5,10 +5,11 @@
 //! that stays has acknowledged it, and so can tell them later. Members in maintenance may merely be cut off, so the
 //! node still offers them its events.
 //!
-//! Once a member in maintenance has been suspect for the pause tolerance, convergence, `forget --wait`, leaves and
-//! restarts no longer wait for its ack. Changes of the keyring still need its answer.
+//! A member is *down for maintenance* if it has announced maintenance, and has been suspect for so long that it would
+//! otherwise be dead. The waits for convergence and for `forget --wait` skip it too, but changes of the keyring do not.
 //!
-//! A restarting node waits up to a quarter of its grace period for peers to acknowledge the announcement.
+//! After the announcement of a restart, members keep the node alive for a *grace period*. The node waits up to a
+//! quarter of that period for their acks.
 
 pub(super) mod handover;
 
@@ -65,7 +66,7 @@ struct Leaving {
 }
 
 impl Leaving {
-    /// Only a leave replaces a departure, and only one of another kind that has not completed.
+    /// Whether `departure` replaces this one. Only a leave does, and only if this one is no leave and is unfinished.
     fn is_replaced_by(&self, departure: Departure) -> bool {
         departure == Departure::Leave && self.departure != Departure::Leave && !self.completed
     }
@@ -109,6 +110,8 @@ impl Leaving {
         };
         let is_needed = |member| cx.table.is_active(member) && !is_skipped(member);
 
+        // `expected` is the total that is reported at the end. A member that has died stays in it and shows as a
+        // missing ack, whereas a skipped one stays only if it has acknowledged anyway.
         self.expected
             .retain(|member| !is_skipped(*member) || self.acknowledged.contains(member));
         for &member in cx.table.active() {
@@ -182,7 +185,8 @@ impl Leave {
 
         leaving.update_recipients(cx);
 
-        // A seed may already have admitted this node, which does not yet know whom to notify.
+        // While a join is in flight, the member that was asked may already have admitted this node. Only its answer
+        // tells this node whom to notify, so an empty list of recipients does not yet complete the departure.
         let has_joined = joins.is_admitted() || (rejoin.search.has_table() && !cx.is_alone());
         let is_joining = !has_joined && is_being_admitted(cx);
         let awaits_admission =
@@ -234,7 +238,8 @@ impl Leave {
         }
         leaving.acknowledged.insert(member);
 
-        // This ack may have made the remaining ones unnecessary.
+        // The departure may be complete now: either no ack is missing, or only those of members that this ack may allow
+        // `update_recipients` to skip.
         let may_be_skipped = |&other: &NameHash| is_between_runs(cx, other);
         leaving.unconfirmed.iter().all(may_be_skipped)
     }
@@ -252,8 +257,9 @@ fn is_being_admitted(cx: &Context) -> bool {
 }
 
 fn send_leave(cx: &mut Context, piggyback: &mut Piggyback, prober: &mut Prober, member: NameHash) {
-    // Queue the update again, so that every ping carries it. A joiner that does not list this node yet
-    // would acknowledge a bare status without applying it.
+    // The leave is queued for gossip again, so that every ping carries it. It goes as a whole record, because a joiner
+    // that does not list this node yet would acknowledge a bare status without applying it. The ping delivers it now,
+    // so a separate push is due only after the usual gap.
     let due = cx.now + cx.config.push_gap;
     let urgency = Urgency::First;
     piggyback
@@ -263,8 +269,10 @@ fn send_leave(cx: &mut Context, piggyback: &mut Piggyback, prober: &mut Prober, 
     prober.ping(cx, piggyback, member, Purpose::Leave);
 }
 
-/// Repeats the announcement in `probe` if a later run of its target has answered. That run may never enter
-/// the table, because a departing node refuses joins, and the reply has no room for a large record.
+/// Repeats the announcement in `probe` if its target has restarted, so that a later run has answered.
+///
+/// The ordinary rounds address the run that the table lists, and the new run may never get there: a departing node
+/// refuses its join, and its reply has no room for a large record.
 pub fn notify_successor(cx: &mut Context, prober: &mut Prober, probe: &Probe, responder: &Sender) {
     let target = responder.target();
     if target.member == probe.target.member && target.generation > probe.target.generation {

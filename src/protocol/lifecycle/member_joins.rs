@@ -18,9 +18,12 @@ use crate::util::situation;
 use crate::wire::Ping;
 
 impl Lifecycle {
-    /// Joins through the sender of a ping for this name, if the node needs a table or the cluster lists a later run at
-    /// its address. A member uses the sender's advertised address. Only a joining node, which may not know that yet,
-    /// resorts to the source address, which can be forged.
+    /// Joins through the sender of a ping for this node's name, if this node needs a table. It also does so if the ping
+    /// is for a later generation than its own: the cluster then lists another run at this address, and only a join can
+    /// replace that record.
+    ///
+    /// A member uses the sender's advertised address. Only a joining node, which may not know that yet, resorts to the
+    /// source address `from`, which can be forged.
     pub fn join_through(&mut self, cx: &mut Context, from: SocketAddr, ping: &Ping) {
         let is_superseded = ping.target.generation > cx.local.generation;
         if is_for_own_name(cx, ping) && (is_superseded || self.rejoin.needs_table(cx)) {
@@ -34,8 +37,9 @@ impl Lifecycle {
         }
     }
 
-    /// Joins through a listed member that asks to join this node, which has yielded its name. That member may have
-    /// moved, and be the only one that could admit this node. A node that lists nobody accepts any joiner.
+    /// Answers a join request that arrives after this node has yielded its name, by asking `joiner` for admission in
+    /// turn. The joiner may be the only member that could admit this node, and may have moved to an address that only
+    /// its request reveals. It must be an active member, unless this node lists none.
     pub fn join_through_joiner(&mut self, cx: &mut Context, joiner: &Record) {
         let member = joiner.name.hash();
         let is_only_contact = cx.table.active().is_empty() && member != cx.local.hash;
@@ -55,8 +59,8 @@ impl Lifecycle {
         }
     }
 
-    /// Joins through a random member, if the node needs a table or its clock is refused. It cannot
-    /// rely on the seeds, which may be gone.
+    /// Joins through a random member, if the node needs a table or suspects that the cluster refuses it because its
+    /// clock is ahead. A peer that has just refused it for that reason is asked again instead.
     pub fn join_through_any(&mut self, cx: &mut Context) {
         if let Some(address) = self.joins.clock.refuser(cx) {
             self.join_through_member(cx, address);
@@ -77,13 +81,14 @@ impl Lifecycle {
     }
 
     /// Joins through `address`, the last known address of the former member `member`, because a known member has
-    /// answered a ping there.
+    /// answered a ping there. If the join starts, the pings to that address pause.
     pub fn on_cached_peer_reply(
         &mut self,
         cx: &mut Context,
         member: NameHash,
         address: SocketAddr,
     ) {
+        // The reply shows that there is a table to fetch, even if the join has to wait.
         self.rejoin.search.expect_cluster(cx);
         if self.conflict.delays_rejoin(cx) {
             return;

@@ -1,14 +1,16 @@
 //! Finds the cluster again after a restart, a long partition or a long suspension.
 //!
-//! The node pings its cached peers, which are former members that the table no longer lists. The [parent
-//! module](super) defines *saved*, *cached*, *stored* and *hidden* peers.
+//! The node pings its *cached* peers, which are former members that the table no longer lists. A cached peer is either
+//! *stored*, and shown to readers as dead, or *hidden*, and kept only for its address. A *saved* peer is one that the
+//! previous run passed to this one. The *search* is the time in which the node waits for such peers, before it takes
+//! its table for the whole cluster. The [parent module](super) has an example.
 //!
 //! A cached address may belong to anybody by now, so it only receives an empty ping. A reply
-//! from a known member leads to an ordinary join. Only seeds lead to unknown members.
+//! from a known member leads to an ordinary join. Only seeds, the join addresses, lead to unknown members.
 //!
 //! Forgotten members are not probed, with one exception. A node that forgets a dead member while at
-//! least half of its table is gone may be on the small side of a partition. For the dead retention,
-//! and across restarts, it sends that member an occasional ping that only the same process can answer.
+//! least half of its table is gone may be on the small side of a partition. For as long as dead members are
+//! retained, and across restarts, it sends that member an occasional ping that only the same process can answer.
 //!
 //! # Modules
 //!
@@ -124,6 +126,8 @@ impl Rejoin {
             self.cache_members(cx, peers);
             self.start_search(cx, &[]);
         }
+
+        // This timer pings the cached peers. Replies to any earlier ping would be discarded.
         cx.timers.set(Timer::Return, cx.now, DISCARD_FOR);
     }
 
@@ -140,7 +144,8 @@ impl Rejoin {
             // The last run saved this peer both as a member and as having left. It had announced a restart and not
             // returned, so it may have been scaled down. It is hidden, but still probed.
             if self.history.has_left_earlier(member) {
-                cx.restore_restart(member, (peer.generation, peer.node_id), Duration::ZERO);
+                let grace_left = Duration::ZERO;
+                cx.restore_restart(member, (peer.generation, peer.node_id), grace_left);
                 peer.stored = false;
             }
             if member != cx.local.hash {
@@ -171,6 +176,7 @@ impl Rejoin {
             self.limits.start(cx, &peers, was_running);
         }
 
+        // The first pings go out at once, rather than in the next probe period.
         if !self.cache.is_empty() {
             cx.timers.set(Timer::Return, cx.now, Duration::ZERO);
         }
@@ -178,6 +184,7 @@ impl Rejoin {
 
     /// The stored peers that may still be running, although the table does not list them. A node gives up on them
     /// after [`RETURN_TIMEOUT`], but only if it has met a stored peer again and is neither alone nor in a minority.
+    /// Operations that must reach every member, such as a key rotation, take them into account until then.
     pub fn awaited(&self, cx: &Context) -> Vec<NodeName> {
         // A node that has met no former peer may itself be cut off, however long it has waited and whichever new
         // members have joined it. If it gave up, a key rotation would go ahead without those peers and split the
@@ -246,6 +253,7 @@ impl Rejoin {
             situation::note("saved-ephemeral-peer-expires");
             self.cache.forget(member);
             self.search.stop_expecting(member);
+            // Readers no longer see the peer, so the table needs a new revision although no record has changed.
             cx.table.note_seen_change();
         }
     }
@@ -275,7 +283,10 @@ impl Rejoin {
         is_saved && is_other && cx.active_at(address).is_none()
     }
 
-    /// Ends the search and the waits for restarts once they are over. Runs after every command.
+    /// Ends the search and the waits for restarts once they are over. Runs after every call into the core.
+    ///
+    /// The end of the search makes a joining node ready, unless it `is_outsider`: it must not answer as a member, for
+    /// example because the cluster refuses it.
     pub(super) fn review(
         &mut self,
         cx: &mut Context,
@@ -299,7 +310,8 @@ impl Rejoin {
         self.history.note_others(!cx.is_alone());
     }
 
-    /// Handles the `gossip` that precedes the table in the reply to the join `exchange`.
+    /// Handles the `gossip` that precedes the table in the reply to the join `exchange`. It says whether the sender
+    /// still lacks members itself, and which restarts it awaits. A node without a table awaits those too.
     pub fn on_join_news(&mut self, cx: &Context, exchange: ExchangeId, gossip: &Gossip) {
         self.search.on_table_mark(cx, exchange, gossip);
         if !self.search.has_table() {
@@ -315,6 +327,7 @@ impl Rejoin {
         sender: NameHash,
         is_outsider: bool,
     ) {
+        // This comes before the early return, because it also drops what `on_join_news` has noted about the exchange.
         let kind = self.search.classify_table(cx, exchange, sender);
         // A node that already had its cluster's table has no search to update.
         if self.search.has_table() && !self.search.is_active() {
@@ -335,7 +348,7 @@ impl Rejoin {
         }
     }
 
-    /// The dead members that now count as having left.
+    /// The dead members that now count as having left, because they announced a restart and never returned.
     pub fn scaled_down(&self, cx: &Context) -> Vec<NameHash> {
         self.scale_downs.departed(cx, &self.history)
     }

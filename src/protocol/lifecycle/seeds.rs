@@ -5,6 +5,9 @@
 //!
 //! If every seed leads only to this node, it starts a new cluster and keeps trying them. It recognises its
 //! advertised address among the seeds, even if it cannot reach that address.
+//!
+//! A busy seed may *redirect* this node to other members, which are then asked as part of the same attempt. If the
+//! cluster lists another process under this node's name, the seed *checks the name*: it probes that process first.
 
 use std::net::SocketAddr;
 use std::ops::Range;
@@ -37,8 +40,10 @@ const DISCOVERED_MAX: usize = 4;
 /// two backends, eight such answers happen by chance once in 256 times.
 const SELF_ANSWERS: u8 = 8;
 /// The number of times that a node joins through an address that may be a balancer, at intervals of up to
-/// [`ADMISSION_JITTER`]. With a single join, four nodes that start together could form two pairs and stay apart. The
-/// address is then rechecked whenever its age has doubled, and first after [`RECHECK_MIN`].
+/// [`ADMISSION_JITTER`]. With a single join, four nodes that start together could form two pairs and stay apart.
+///
+/// Separate groups can still form, so the node later *rechecks* the address by joining through it again: first after
+/// [`RECHECK_MIN`], and then whenever the age of the seed has doubled.
 const INDIRECT_ADMISSIONS: u8 = 2;
 /// The longest pause between those admissions.
 const ADMISSION_JITTER: Duration = Duration::from_millis(100);
@@ -106,7 +111,7 @@ struct Seed {
     is_forced: bool,
     /// Whether the last attempt was refused for a reason that a retry is unlikely to change.
     has_refused: bool,
-    /// Whether the seed has itself asked to join this node.
+    /// Whether the seed has itself asked to join this node, and so is unlikely to have a cluster to offer.
     is_joiner: bool,
     /// The time by which the seed will have checked this node's name, if it does in this attempt.
     checks_name_until: Option<Instant>,
@@ -151,7 +156,8 @@ impl Seeds {
         }
     }
 
-    /// Schedules `address` immediately. Returns `false` if there is no room.
+    /// Schedules `address` immediately, and resets its backoff if it is a seed already. Returns `false` if there is no
+    /// room.
     pub fn add(&mut self, address: SocketAddr, now: Instant, origin: Origin) -> bool {
         if let Some(seed) = self.addresses.get_mut(&address) {
             let old = std::mem::replace(seed, Seed::new(now, origin));
@@ -214,7 +220,8 @@ impl Seeds {
         true
     }
 
-    /// The earliest time at which another attempt may start.
+    /// The earliest time at which another attempt may start. Only a sequential join has one: it gives each open request
+    /// some time to be answered.
     fn not_before(&self, concurrency: Concurrency) -> Option<Instant> {
         let asked = self.addresses.values().filter_map(|seed| match seed.state {
             JoinState::Asking(until) if concurrency == Concurrency::Sequential => Some(until),
@@ -426,8 +433,10 @@ impl Seeds {
             .is_some_and(|seed| seed.checks_name_until.is_some())
     }
 
-    /// The time until which an open request may still lead to a cluster. A seed that has failed before, or
-    /// is joining itself, counts only while it checks the name.
+    /// The time until which an open request may still lead to a cluster, so that this node should not found one.
+    ///
+    /// A seed that has failed before, or is trying to join this node, is not worth that wait. It counts only while it
+    /// checks the name, which shows that it has a cluster.
     pub fn awaited_until(&self) -> Option<Instant> {
         let awaited = |seed: &Seed| match seed.state {
             JoinState::Asking(until) => {
@@ -468,7 +477,7 @@ impl Seeds {
             })
     }
 
-    /// The seeds that have admitted this node, or are being asked to, or will be again.
+    /// The seeds that have admitted this node, or are being asked to. A balancer counts between its admissions too.
     pub fn responsive(&self) -> impl Iterator<Item = SocketAddr> {
         let is_responsive = |seed: &Seed| {
             seed.admissions > 0 || matches!(seed.state, JoinState::Joined(_) | JoinState::Asking(_))

@@ -2,12 +2,14 @@
 //!
 //! Nodes that start together found their cluster by admitting each other. Two new hosts that replace members of a
 //! running cluster could do the same, before either has reached that cluster. They would then act as a whole cluster,
-//! and claim every key of the hash ring. A node that is not yet a member therefore holds join requests until it has
-//! tried all of its own seeds, the addresses in its join list. It waits `join_retry` for a seed that does not answer.
-//! If a seed has said that it is probing another process with this node's name, the node waits for the result.
+//! and claim every key of the hash ring, which shares the application's keys among the members.
+//!
+//! A node that is not yet a member therefore holds join requests until it has tried all of its own seeds, the addresses
+//! in its join list. It waits `join_retry` for a seed that does not answer. If a seed has said that it is probing
+//! another process with this node's name, the node waits for the result.
 //!
 //! It also waits up to 5 s for its first DNS lookups and for the command that supplies join addresses, if one is
-//! configured.
+//! configured. The *caller* is the code that drives the protocol core. It does those lookups and passes in the seeds.
 
 use std::time::Duration;
 

@@ -20,7 +20,7 @@ const VALID_PERIODS: u32 = 15;
 const REPEAT_PERIODS: u32 = 5;
 /// The probe periods within which a joiner probes its seed, if it has accepted the seed's generation.
 const PROBED_PERIODS: u32 = 3;
-/// The shortest probe period by which the age of a refusal is measured.
+/// A probe period that is shorter than this counts as this long when the age of a refusal is measured.
 const PERIOD_MIN: Duration = Duration::from_secs(1);
 
 /// The evidence about this node's clock.
@@ -104,7 +104,7 @@ impl RefusedClock {
         self.at_latest_join = reason == RefusalReason::FutureGeneration;
 
         // A first refusal does not count if this node has no peers or they have accepted it before, because then the
-        // sender's clock is at fault.
+        // sender's clock is at fault. Only a ready node keeps the time, since a joiner goes by `at_latest_join`.
         let counts = is_unproven || self.has_recent_refusal(cx);
         if self.at_latest_join && cx.run_state == RunState::Ready && counts {
             self.latest = Some((address, cx.now));

@@ -84,13 +84,15 @@ impl Handover {
             let entry = cx.table.get(member);
             cx.table.is_active(member) || entry.is_some_and(|entry| entry.since > handover.since)
         };
+        // `awaited` adds the former peers that the table does not list, but that may be running and need the events.
         let count = events.count_not_handed_over(cx, &rejoin.awaited(cx), &was_active);
         let is_spreading = events.is_broadcasting() || cx.now < handover.not_before;
         let is_incomplete = count > 0 || (is_spreading && !is_outsider);
 
+        // A node that is `Leaving` has already announced a departure, so it is too late to delay that.
         if cx.run_state != RunState::Leaving && !remaining.is_zero() && is_incomplete {
             situation::note_if("outsider-hands-over", || is_outsider);
-            // This runs after every command, but the unacknowledged events are sent again only once per `ROUND`.
+            // This runs after every call into the core, but the events are retried only once per `ROUND`.
             if cx.timers.deadline(Timer::Leave).is_none() {
                 cx.timers.set(Timer::Leave, cx.now, remaining.min(ROUND));
                 events.hurry_retries(cx);
@@ -104,8 +106,8 @@ impl Handover {
         Some((handover.departure, remaining.max(at_least)))
     }
 
-    /// Reports the events that remain after the announcement. The only members that had them may have
-    /// left with this node.
+    /// Reports, after the announcement, the events that no member has and those that only some have. The former are
+    /// counted only now, because the only members that had an event may have left together with this node.
     pub(super) fn report(&self, cx: &mut Context, rejoin: &Rejoin, events: &UserEvents) {
         // No particular member is required, so this counts the events that no member has.
         let is_required = |_| false;

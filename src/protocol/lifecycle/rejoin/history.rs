@@ -14,11 +14,11 @@ pub(super) const LEFT_MAX: usize = 256;
 /// The past of this node's membership.
 #[derive(Clone, Debug, Default)]
 pub struct History {
-    /// The state of the other members. `None` if this node was not a member.
+    /// Whether the other members were running or gone, or there were none. `None` if this node was not a member.
     peers: Option<Peers>,
     /// The members that left before this run and have not been active since, the latest first.
     left: Vec<NodeName>,
-    /// The forgotten members that the previous run saved.
+    /// The forgotten members whose addresses the previous run still pinged, in case they were only cut off.
     forgotten: Vec<Remembered>,
     has_known_others: bool,
 }
@@ -79,7 +79,8 @@ impl History {
 
     /// Stops counting members as having left earlier once they are back. Runs once per period.
     pub fn note_returns(&mut self, cx: &Context) {
-        // A member that has announced a restart may be a pod that is being removed, so it does not count as back.
+        // A Kubernetes pod announces a restart even when it is removed for good, so a member that has announced one
+        // does not count as back.
         let is_back = |member| cx.table.is_active(member) && !cx.has_announced_restart(member);
         self.left.retain(|name| !is_back(name.hash()));
     }

@@ -34,6 +34,8 @@ impl Rejoin {
             known.get_or_insert_default().peers = Peers::Running;
         }
 
+        // The view also gets each peer's remaining time limits, and the peers that the next run treats specially: those
+        // that left at the same time as this node, that now run under another name, or that it is still searching for.
         let mut view = known?;
         self.limits.save(cx, &self.cache, &mut view);
         view.add_seen(PeerRole::LeftTogether, self.left_together.to_save(cx));
@@ -42,7 +44,8 @@ impl Rejoin {
         Some(view)
     }
 
-    /// A view of the members that this run knows to be gone, as if no other were running.
+    /// A view of the members that this run knows to be gone. Its `peers` says only whether this node has had any, and
+    /// `last_view` changes that to `Running` if some are.
     fn departed_members(&self, cx: &Context) -> LastView {
         let left = self.left_to_save(cx);
         let lists_others = !left.is_empty()
@@ -87,6 +90,8 @@ impl Rejoin {
 
     /// The forgotten members whose addresses this node still pings, in case they were only cut off.
     fn forgotten_to_save(&self, cx: &Context) -> Vec<Remembered> {
+        // The table has a tombstone for a member that was forgotten in this run, and the cache marks the others. Only
+        // hidden peers count, and not the `stored` ones, which readers still see.
         let forgotten = self.cache.iter(cx.now).filter(|(member, peer)| {
             let entry = cx.table.get(*member);
             let has_tombstone = entry.is_some_and(|entry| entry.is_forgotten());
@@ -95,7 +100,8 @@ impl Rejoin {
         forgotten.map(|(_, peer)| peer).collect()
     }
 
-    /// The peers that this run is still searching for, so that the next run waits for them too.
+    /// The peers that this run is still searching for, so that the next run waits for them too. Peers that had
+    /// already left or died when the search began are not passed on.
     fn awaited_to_save(&self, cx: &Context) -> Vec<NodeName> {
         if !self.search.is_active() || self.history.peers() != Peers::Running {
             return Vec::new();

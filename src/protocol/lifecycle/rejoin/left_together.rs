@@ -9,7 +9,7 @@
 //! host that has moved ignores its saved state and a new host has none, so neither announces nor joins.
 //!
 //! A node never waits for these peers or shows them as members. They only stand in for the seeds, so it drops them
-//! once a seed has admitted it, and otherwise after the dead retention.
+//! once a seed has admitted it, and otherwise after the time for which the table retains dead members.
 
 use std::time::Duration;
 
@@ -43,8 +43,8 @@ pub(super) struct LeftTogether {
 }
 
 impl LeftTogether {
-    /// Restores the saved `peers`. Announcements start only after a period, because a seed's table is more
-    /// likely to be whole.
+    /// Restores the saved `peers`. Announcements start only after a period, so that the seeds get the first chance. A
+    /// seed is more likely to know the whole cluster than a peer that has just restarted too.
     pub(super) fn restored(cx: &Context, peers: &[Remembered]) -> Self {
         LeftTogether {
             peers: peers.iter().take(LEFT_TOGETHER_MAX).cloned().collect(),
@@ -96,6 +96,8 @@ impl LeftTogether {
     }
 
     /// Announces this node's return while its seeds are silent. Runs once per period.
+    ///
+    /// `has_table` says that this node is ready, and no longer searches for the members of its cluster.
     pub(super) fn on_period(&mut self, cx: &mut Context, seeds: &Seeds, has_table: bool) {
         let has_expired = cx.now.since(self.restored_at) >= cx.table.retention();
         let is_admitted_by_seed = seeds.joined().next().is_some();
@@ -110,9 +112,11 @@ impl LeftTogether {
                 .is_none_or(|entry| !entry.is_forgotten() && !entry.record.claim.status.is_active())
         });
 
-        let lacks_seed = !has_table || seeds.is_trying_any();
+        // A node that is ready, and has no seed left to try, has nobody to find. One that still tries a seed may have
+        // found only a part of its cluster, so it goes on announcing.
+        let may_lack_members = !has_table || seeds.is_trying_any();
         let may_announce = matches!(cx.run_state, RunState::Joining | RunState::Ready);
-        if !self.peers.is_empty() && lacks_seed && may_announce && cx.now >= self.due {
+        if !self.peers.is_empty() && may_lack_members && may_announce && cx.now >= self.due {
             self.announce(cx);
         }
     }
@@ -133,9 +137,11 @@ fn leaving_with(cx: &Context) -> Vec<Remembered> {
     }));
     members.sort_by_key(|(_, entry)| cx.now.since(entry.since));
 
+    // These members were running a moment ago, so they are saved as just seen.
+    let silence = Duration::ZERO;
     members
         .into_iter()
-        .filter_map(|(member, _)| cache_entry(cx, member, Duration::ZERO))
+        .filter_map(|(member, _)| cache_entry(cx, member, silence))
         .take(LEFT_TOGETHER_MAX)
         .collect()
 }

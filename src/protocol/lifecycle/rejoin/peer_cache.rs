@@ -1,7 +1,10 @@
 //! Keeps and pings the addresses of former members that the table no longer lists.
 //!
 //! A *stored* peer is shown to readers as dead until its retention ends. A *hidden* peer is kept only so that its
-//! address can be probed. The [lifecycle module](crate::protocol::lifecycle) defines these terms.
+//! address can be probed. The [lifecycle module](crate::protocol::lifecycle) has an example.
+//!
+//! The *retention* is the time for which the table *lists* a dead member. A *forgotten* member was removed from the
+//! cluster, and the table keeps a *tombstone* in its place. A peer's *silence* is the time since it was last seen.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,7 +26,7 @@ pub const ADDRESSES_MAX: usize = 256;
 /// The number of cached addresses probed per period by the whole cluster. Each node takes its share, so the traffic
 /// does not grow with the cluster.
 const CONTACTS_PER_PERIOD: f64 = 6.0;
-/// The silence after which an address is probed less often. By then it is unlikely to be a restart or a short cut.
+/// The silence after which an address is probed less often. By then it is unlikely to be a restart or a brief outage.
 const SLOW_PROBES_AFTER: Duration = Duration::from_secs(600);
 /// The probe interval for such an address.
 const SILENT_PAUSE: Duration = Duration::from_secs(30);
@@ -33,14 +36,14 @@ const ANSWERED_PAUSE: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug)]
 struct CachedPeer {
     member: Remembered,
-    /// The time to which the silence in `member` refers.
+    /// The time at which the peer was cached. `member.silence` is its silence up to then.
     noted_at: Instant,
     /// The time since which this run has had no reply from the address.
     silent_since: Instant,
     /// The earliest time of the next probe.
     due: Instant,
     /// Whether the member is forgotten although this run has no tombstone for it: an earlier run forgot it, or it
-    /// was ephemeral and has expired.
+    /// had asked to be forgotten soon after it stops, and that time has passed.
     was_forgotten: bool,
     /// Whether its node id has been active under another name.
     was_renamed: bool,
@@ -52,7 +55,7 @@ pub struct PeerCache {
     peers: BTreeMap<NameHash, CachedPeer>,
     /// Counts the changes that readers can see.
     revision: u64,
-    /// Whether a stored peer has been active since the last one was added.
+    /// Whether a stored peer has been active since the last one was added. Until then, this node may be cut off itself.
     has_met_stored: bool,
 }
 
@@ -288,7 +291,7 @@ impl PeerCache {
                 return is_stored || !entry.listed;
             }
 
-            // The table is about to drop a dead member whose retention is ending, so its cached address stays.
+            // A listed member needs no cached address, unless it is gone and the table is about to drop it.
             let is_active = entry.record.claim.status.is_active();
             let is_expiring = now.since(entry.since) >= retention;
             entry.listed && (is_active || !is_expiring)
@@ -308,6 +311,7 @@ impl PeerCache {
         let contacts = share as usize + usize::from(rounds_up);
 
         let due = self.due(cx.now);
+        // The peers that were seen last are the most likely to be running, so they get further draws on top.
         for member in favour_latest(&due, contacts, &mut cx.rngs.remembered) {
             self.ping(cx, prober, seeds, member);
         }
@@ -328,14 +332,17 @@ impl PeerCache {
         let target = Target { member, generation };
         let purpose = Purpose::Remembered { address };
 
+        // The ping carries no updates, because the address may belong to anybody by now. Without `quiet`, the receiver
+        // does not take a differing fingerprint, the hash of the table, as proof that it has missed an update.
         let mut gossip = Gossip {
             fingerprint: Fingerprint(cx.table.fingerprint()),
             flags: Flags { quiet: false },
             ..Gossip::default()
         };
-        // A ping normally makes a lone process wait for the sender's cluster. This extension tells a new process at a
-        // forgotten member's address not to. A node that is still trying a join address omits it, because that process
-        // may be the rebuilt seed, which this node will join.
+        // A lone process that is pinged under its name concludes that it has a cluster, and waits for the table. If the
+        // member was forgotten, a new process at its address would wait in vain, so the mark tells it not to. A node
+        // that is still trying a join address omits the mark: the process may be that seed, rebuilt, and this node will
+        // then join it.
         if !self.is_acquainted(cx, member) && !seeds.is_trying_any() {
             let mark = Extension::mark(Extension::TARGET_FORGOTTEN);
             gossip.extensions.push(mark);

@@ -21,6 +21,8 @@
 //!   still waiting for them.
 //! - A table is *partial* if its sender still lacks expected peers, or has only received a partial table itself. The
 //!   sender says so with a *mark*, the extension [`Extension::PARTIAL_TABLE`]. Any other table is *whole*.
+//! - A *former* peer is any member that this node knew before, whether it is expected or not.
+//! - A table is *usable* if it is whole, or if this node has met a former peer and is not in a minority.
 //! - A node is *outnumbered* if more expected peers are missing than members are active, including itself.
 //! - An outnumbered node is in a *minority* once it has met a former peer.
 //! - A search *settles* when it stops waiting for the peers that are still missing.
@@ -144,8 +146,9 @@ impl Progress {
             return false;
         }
 
-        // Missing peers that had died, are ephemeral or may have been scaled down do not count. Newcomers do, because
-        // they may have replaced the missing peers.
+        // Some missing peers do not count: those that had died, and so are not expected, those that may have been
+        // removed by a scale-down, and ephemeral ones, which do not return. On the other side, this node and all active
+        // members count, even newcomers, because they may have replaced the missing peers.
         let missing = self.expected.iter().filter(|&&member| {
             is_missing(cx, member)
                 && !history.has_left_earlier(member)
@@ -185,7 +188,7 @@ impl Search {
         self.current.as_ref().is_some_and(Progress::is_overdue)
     }
 
-    /// Whether this node had its cluster's table at the end of the last command, or when it began to depart.
+    /// Whether this node had its cluster's table after the last call into the core, or when it began to depart.
     pub fn has_table(&self) -> bool {
         self.has_table
     }
@@ -231,7 +234,7 @@ impl Search {
         })
     }
 
-    /// Advances the search's clock. Runs after every deadline.
+    /// Advances the search's clock. Runs after every timer deadline.
     pub fn on_deadline(&mut self, cx: &Context) {
         if let Some(search) = &mut self.current {
             search.now = cx.now;
@@ -254,8 +257,9 @@ impl Search {
         let is_in_minority = has_met_peer && search.awaits_majority(cx, history, limits);
         search.met_peer_since = has_met_peer.then(|| search.met_peer_since.unwrap_or(cx.now));
 
-        // Contact starts the `RETURN_TIMEOUT`, which ends the search. It counts only once this node has some member's
-        // metadata, because it would otherwise end the search without knowing any peer's services.
+        // Contact starts the `RETURN_TIMEOUT`, which ends the search. It needs a reply so recent that a pause could
+        // explain the silence since. It counts only once this node has some member's metadata, because the node would
+        // otherwise end the search without knowing any peer's services.
         let has_metadata = |&member: &NameHash| !cx.lacks_metadata(member);
         let is_in_contact = cx.run_state == RunState::Ready
             && !is_in_minority
@@ -275,6 +279,7 @@ impl Search {
         let has_ended = self.current.as_ref().is_some_and(is_over);
         if has_ended {
             self.current = None;
+            // Readers see whether a search is on, so the table needs a new revision although no record has changed.
             cx.table.note_seen_change();
         }
         has_ended
@@ -288,9 +293,9 @@ impl Search {
         cache: &PeerCache,
         search: &Progress,
     ) -> bool {
-        // The reply to a join only announces large metadata, which this node then fetches. If the search ended before
-        // that had arrived, the node would find none of those members' services, and would claim their keys on the hash
-        // ring.
+        // The reply to a join leaves out large metadata. `cx.announced` lists those members until this node has fetched
+        // it. If the search ended before that, the node would find none of their services, and would claim their keys
+        // on the hash ring.
         let has_settled = search.settles_at.is_some_and(|at| search.now >= at)
             && !cx
                 .announced
@@ -403,7 +408,8 @@ impl Search {
             awaited.extend(search.expected.iter().copied());
         }
 
-        // Otherwise, only the peers that were seen last are expected. The others were gone before this node stopped.
+        // Apart from those, only the peers that were seen last are expected. The others were gone before this node
+        // stopped. If even the last ones had left or died, they are expected only within the retention of the dead.
         let shortest_silence = peers
             .iter()
             .map(|peer| peer.silence)
@@ -424,7 +430,8 @@ impl Search {
         cx.table.note_seen_change();
     }
 
-    /// Waits for `member` too. A search that starts here is overdue at once.
+    /// Waits for `member` too, which this node has declared dead after a long time without reaching anybody. A search
+    /// that starts here is overdue at once, because that time has already been spent.
     pub(super) fn expect(&mut self, cx: &Context, member: NameHash) {
         let search = self.current.get_or_insert_with(|| Progress::until(cx.now));
         search.expected.insert(member);

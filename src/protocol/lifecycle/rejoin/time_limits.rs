@@ -10,9 +10,11 @@
 //! after its retention, as it would have been without the restart. A node that reaches nobody drops none, because it
 //! may be the one that is cut off.
 //!
-//! A peer that was down for maintenance keeps its window, so that its absence raises no alert.
+//! A peer that was down for maintenance keeps its *window*, the time that it announced for that, so that its absence
+//! raises no alert.
 //!
-//! A saved peer is *missing* while the table has neither a current record nor a tombstone for it.
+//! A saved peer is *missing* while the table has neither a current record nor a tombstone for it. Its *silence* is
+//! the time since it was last seen, and includes the time for which this node was down.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -45,8 +47,11 @@ pub struct TimeLimits {
 /// The limits that the previous run saved for one peer. [`PeerRole`] describes them.
 #[derive(Clone, Copy, Debug, Default)]
 struct SavedLimits {
+    /// The time after which the peer is dropped, if it is ephemeral.
     retention: Option<Duration>,
+    /// What was left of its grace period, if it had announced a restart.
     grace: Option<Duration>,
+    /// The silence at which its window ends, if it was down for maintenance.
     silence_at_window_end: Option<Duration>,
 }
 
@@ -167,6 +172,7 @@ impl TimeLimits {
             return;
         }
 
+        // A peer is back only once its metadata has arrived too, because that lists its services.
         let is_in_time = cx.now < self.grace_ends_at;
         let is_awaited = |member| {
             is_in_time
@@ -174,12 +180,13 @@ impl TimeLimits {
                 && (is_missing(cx, member) || cx.lacks_metadata(member))
         };
 
-        // This runs after every command, so it checks only the end of the list.
+        // This runs after every call into the core, so it checks only the end of the list.
         let restarting = &mut self.restarting;
         while restarting.last().is_some_and(|&member| !is_awaited(member)) {
             restarting.pop();
         }
 
+        // Readers can now be told that something is absent, so the table needs a new revision to wake them.
         if !self.awaits_restarts() {
             cx.table.note_seen_change();
         }

@@ -2,7 +2,8 @@
 //!
 //! The [ledger](super::ledger) holds the recorded evidence. A *rule* is the word that tells readers why a member has
 //! its status, such as `own` for this node's verdict or `told` for a received one. The
-//! [`membership`](crate::protocol::membership) module defines phi, witnesses and the thresholds.
+//! [`membership`](crate::protocol::membership) module defines phi, witnesses and the thresholds. In reports, an open
+//! suspicion is called a *case*.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -123,7 +124,8 @@ impl Membership {
         let verdict = self.ledgers.verdict(member);
         let shown = claim.with_status(entry.shown_status());
         let exited = shown.status == Status::Suspect && cx.has_exited(member);
-        // Another node's report of an exit says more than this node's plain suspicion.
+        // This node's verdict applies if it produced the shown state, and agrees on whether the process has exited. If
+        // it was a plain suspicion, another node's report of an exit says more.
         let applies =
             |note: &&VerdictNote| note.claim == shown && note.evidence.is_exit() == exited;
         if let Some(verdict) = verdict.filter(applies) {
@@ -138,6 +140,7 @@ impl Membership {
             return ("answered".into(), Some(at), None);
         }
 
+        // The node that reached the verdict is named if it is known, and otherwise the one that passed the verdict on.
         let remote_verdict = self.ledgers.remote_verdict(member);
         let at = remote_verdict.map(|incoming| incoming.at);
         let decider = cx.verdict_origin(member).map(|origin| origin.decider);
@@ -157,6 +160,7 @@ impl Membership {
         let (own_misses, witnessed) = phi_by_source(cx, member, suspicion);
         let phi = suspicion.phi().min(PHI_MAX);
 
+        // The phases are timed on the awake clock, which stops while this node is stalled.
         let awake = cx.health.awake(now);
         let (phase, since) = match suspicion.phase {
             Phase::Open => (CasePhase::Open, None),
@@ -167,6 +171,7 @@ impl Membership {
         };
 
         let conditions = self.conditions(cx, member);
+        // These are this node's own stalls during the suspicion.
         let stalls = self
             .ledgers
             .lateness()
@@ -179,6 +184,7 @@ impl Membership {
             phi,
             own_misses,
             witnessed,
+            // Whatever the observers have not contributed comes from missing heartbeats.
             heartbeats: (phi - own_misses - witnessed).max(0.0),
             late_phi: suspicion.late_phi(),
             witness_count: suspicion.witnesses(),
@@ -272,6 +278,7 @@ fn witnesses_of(
         .iter()
         .map(|note| WitnessReport {
             name: cx.name_of(note.witness),
+            // This is the witness's share of phi, one unit of which is a factor of ten.
             decades: counted(note).map_or(0.0, |(_, phi)| phi),
             answers: note.answers,
             miss_rate: note.miss_rate,

@@ -1,7 +1,10 @@
 //! Records evidence in fixed-size ring buffers, so that verdicts can be explained afterwards.
 //!
 //! Routine acks of all members share one buffer, which needs no lookup. A member that has been
-//! under suspicion gets its own ledger. Reports are computed only on request.
+//! under suspicion, or has any other probe result, gets its own ledger. Reports are computed only on request.
+//!
+//! A *verdict* declares a member suspect or dead, and *phi* measures the evidence for one. A *witness* is a member that
+//! has pinged the suspect for this node, and has sent a *nack* because it got no answer either.
 //!
 //! A node keeps evidence for 256 members, its last 64 verdicts and the last 256 changes from peers. Forgetting a member
 //! drops its evidence. Nothing here influences a status, so the sizes only trade memory against the detail of an
@@ -49,7 +52,7 @@ const WITNESSES_MAX: usize = 32;
 const LATENESSES_MAX: usize = 16;
 /// The name of the rule that evicts a member for packet loss.
 pub const DEGRADED: &str = "degraded";
-/// The minimum interval between phi samples.
+/// The minimum interval between phi samples, and the time within which local stalls are summed.
 const SAMPLE_GAP: Duration = Duration::from_secs(1);
 
 /// A ring buffer of the latest `N` items.
@@ -152,7 +155,9 @@ pub struct Ledgers {
     routine: Ring<Routine, ROUTINE_MAX>,
     members: SortedMap<NameHash, Ledger>,
     verdicts: VecDeque<VerdictNote>,
+    /// The received status changes, oldest first. Unlike in `verdicts`, a member can have several.
     remote_verdict: VecDeque<RemoteVerdict>,
+    /// The time and length of each stall of this node.
     lateness: Ring<(Instant, Duration), LATENESSES_MAX>,
     traffic: TrafficLog,
     /// The number of entries ever written. Each ledger stores the revision of its latest.
@@ -160,7 +165,8 @@ pub struct Ledgers {
 }
 
 impl Ledgers {
-    /// Records a finished probe. With `amended`, a late ack replaces its timeout.
+    /// Records a finished probe. `amended` says that the probe had timed out before this answer, which then replaces
+    /// the note of the timeout.
     pub fn note_probe(&mut self, member: NameHash, note: ProbeNote, amended: bool) {
         let in_time = note.outcome == ProbeOutcome::Acked && !amended;
         if in_time && (self.members.is_empty() || !self.members.contains_key(&member)) {
@@ -237,8 +243,8 @@ impl Ledgers {
         self.make_room();
     }
 
-    /// Records a claim that `member` is suspect or dead, once per sender and only if it has a
-    /// ledger.
+    /// Records a claim that `member` is suspect or dead, once per sender. It creates no ledger, so a member without
+    /// one has only the claims that changed its status, which `note_remote_verdict` keeps.
     pub fn note_accusation(&mut self, member: NameHash, note: AccusationNote) {
         if !note.is_accusation() || !self.members.contains_key(&member) {
             return;

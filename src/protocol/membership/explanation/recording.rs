@@ -1,5 +1,9 @@
 //! Writes probe results, phi samples, verdicts and refutations to the [ledger](super::ledger), from which a member's
 //! status is explained later. The [`membership`](crate::protocol::membership) module defines the terms.
+//!
+//! In short, a *relay* pings a member for another node, and is a *witness* if it replies with a *nack*: no answer.
+//! *Phi* measures the evidence against the member, and a *verdict* declares it suspect or dead. A node that reaches
+//! nobody is *isolated*, and keeps its verdicts to itself.
 
 use std::time::Duration;
 
@@ -41,13 +45,14 @@ impl Membership {
             _ => (ProbeWay::Direct, cx.local.hash),
         };
 
-        // A probe can outlast the generation at which it was aimed.
+        // The member may have been forgotten or have restarted since the probe was sent. The result is then obsolete.
         let entry = cx.table.get(probe.target.member);
         let claim = entry.map(|entry| entry.record.claim);
         if claim.is_some_and(|held| held.forgotten || held.generation > probe.target.generation) {
             return;
         }
 
+        // `Void` is a timeout that proves nothing, because this node was stalled.
         let answered = !matches!(outcome, ProbeOutcome::Missed | ProbeOutcome::Void);
 
         // Zero stands for no answer, so an answer takes at least a microsecond.
@@ -152,7 +157,7 @@ impl Membership {
         change: &Change,
     ) -> Evidence {
         if change.before != Some(change.after) {
-            // A death that adds a strike is an eviction for packet loss.
+            // `strikes` counts a member's evictions for packet loss, so a death that raises it is one.
             let evicted = change.after.status == Status::Dead
                 && change
                     .before
@@ -260,12 +265,12 @@ impl Membership {
         });
     }
 
-    /// Records that this node refuted `claim`.
+    /// Records that this node refuted `claim`, an accusation against it, by publishing the state `refutation`.
     pub(in crate::protocol::membership) fn record_own_refutation(
         &mut self,
         cx: &Context,
         claim: StatusClaim,
-        refuted: StatusClaim,
+        refutation: StatusClaim,
     ) {
         let own = cx.local.hash;
         self.record_own_accusation(cx, claim);
@@ -274,7 +279,7 @@ impl Membership {
             by: None,
             at: cx.now,
             lifted: claim.status,
-            incarnation: refuted.incarnation,
+            incarnation: refutation.incarnation,
         };
         self.ledgers.note_refutation(own, note);
     }
@@ -286,6 +291,7 @@ impl Membership {
         claim: StatusClaim,
     ) {
         let note = AccusationNote::of(cx.current_sender, claim, cx.now);
+        // An accusation is kept only for a member that has a ledger.
         self.ledgers.begin(cx.local.hash);
         self.ledgers.note_accusation(cx.local.hash, note);
     }

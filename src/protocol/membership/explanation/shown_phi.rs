@@ -58,7 +58,8 @@ impl Membership {
                 .phi()
                 .min(self.stall_phi(cx, member, suspicion, now)),
             Some(suspicion) => suspicion.phi().max(floor),
-            // Each heartbeat that a dead member has not sent counts like one more missed ping.
+            // Each heartbeat that a dead member has not sent counts like one more missed ping. `cx.loss` is the share
+            // of this node's probes that time out.
             None if status == Status::Dead => {
                 let per_heartbeat = miss_phi(cx.loss.share());
                 let dead_for = now.since(entry.since);
@@ -75,7 +76,8 @@ impl Membership {
 ///
 /// Forwarded heartbeats arrive at random, so their age has an exponential tail. With `k` heartbeats
 /// per period shared among `n` members, one hop takes `n / k` periods and a path has about `ln n`
-/// hops. That estimate of the mean needs no samples, so it holds from the first second.
+/// hops. Lost messages lengthen that in proportion. This estimate of the mean needs no samples, so it holds from the
+/// first second. The measured interval between the member's heartbeats replaces it if that is longer.
 pub(super) fn silence_phi(cx: &Context, entry: &Entry<ArrivalWindow>, now: Instant) -> f64 {
     let members = cx.table.size() as f64;
     let sent = cx.config.heartbeats_per_message as f64 + DIRECT_HEARTBEATS;

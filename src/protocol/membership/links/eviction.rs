@@ -4,9 +4,12 @@
 //! It follows a [loss test](member_loss). The evicted member waits out a [quarantine](super::quarantine), and returns
 //! once its probes are answered.
 //!
-//! The test pings the member through other members, the *relays*. An eviction needs three relays that report failures,
-//! and one peer that reaches the member reliably prevents it. Two agents on one bad host can therefore protect each
-//! other.
+//! The test pings the member through a *panel* of other members, the *relays*. Each replies with an ack or, if it gets
+//! no answer, a *nack*. An eviction needs three relays that report failures, and one peer that reaches the member
+//! reliably prevents it. Two agents on one bad host can therefore protect each other.
+//!
+//! A test thus keeps two counts. The pooled results show whether the member is lossy, and the panel's score for each
+//! relay shows whether that relay reaches it reliably. This node's own pings count only for the panel.
 
 use rand::seq::IndexedRandom;
 
@@ -76,7 +79,8 @@ impl Membership {
             return;
         };
 
-        // The test is meaningless with high local loss, too few relays or blocked UDP.
+        // The test is meaningless with high local loss, too few relays or blocked UDP. The active members include the
+        // tested one, which cannot be its own witness.
         let proves_nothing = cx.loss.share() >= RELAY_MISSES_MAX
             || cx.table.active().len() <= WITNESSES
             || prober.is_udp_blocked(member);
@@ -106,7 +110,8 @@ impl Membership {
         }
     }
 
-    /// Counts a nack towards the loss test of `member`.
+    /// Counts a nack towards the loss test of `member`. Without a test, it counts towards a suspicion that has just
+    /// closed, and may start one.
     pub(in crate::protocol::membership) fn sample_nack(
         &mut self,
         cx: &mut Context,
@@ -116,6 +121,7 @@ impl Membership {
     ) {
         let misses = nack.miss_rate.share();
         if let Some(test) = self.loss_tests.get_mut(&member) {
+            // A member that answers nobody may only be paused, so a nack then says nothing about the path of the relay.
             if test.is_answering(cx.now) {
                 test.panel.on_nack(nack.sender.member);
             }
@@ -159,7 +165,10 @@ impl Membership {
             return;
         };
         match outcome {
-            ProbeOutcome::Acked => test.panel.on_ack(cx.local.hash, false),
+            ProbeOutcome::Acked => {
+                let late = false;
+                test.panel.on_ack(cx.local.hash, late);
+            }
             ProbeOutcome::Missed => test.panel.on_nack(cx.local.hash),
             _ => {}
         }
@@ -191,15 +200,18 @@ impl Membership {
             test.excuse();
         }
 
-        let relays = test.relays(now, self.suspicions.contains_key(&member));
+        // A silent member needs no further probes if an open suspicion is already sending some.
+        let relay_count = test.relays(now, self.suspicions.contains_key(&member));
         match test.judge(now, misses) {
             Finding::Open => {
+                // Once the pooled results suffice for an eviction, only relays that may still prevent it are asked.
                 let round = test.panel.round(test.seems_lossy(misses));
                 let priority = Priority::Auxiliary;
-                for relay in round.into_iter().take(relays) {
+                for relay in round.into_iter().take(relay_count) {
                     if relay == cx.local.hash {
                         prober.ping(cx, piggyback, member, Purpose::LossTest);
                     } else if !prober.ping_through(cx, piggyback, relay, member, priority) {
+                        // No request was sent, as when the probe budget is used up.
                         break;
                     }
                     test.panel.on_request(relay);
@@ -254,6 +266,8 @@ impl Membership {
         cx.stats.evictions += 1;
         let gossip = &mut piggyback.gossip;
         self.declare_claim(cx, gossip, prober, member, claim, evidence);
+
+        // The member is still running, and must learn of its eviction to enter the quarantine.
         piggyback.send_status(cx, member);
     }
 
