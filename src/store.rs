@@ -1,15 +1,15 @@
 //! The agent's SQLite store, in the data directory or, without one, in memory.
 //! Needs the feature `store`.
 //!
-//! The generation must increase at every start, or peers would discard the new process's messages
-//! as stale. It is therefore committed before the first packet is sent. A lock on the directory
+//! The *generation* numbers the runs of a node. It must exceed any that peers have accepted, or they would discard the
+//! new process's messages as stale. It is therefore committed before the first packet is sent. A lock on the directory
 //! keeps two processes from sharing one identity.
 //!
 //! A dedicated thread writes members and events with group commit. The protocol waits for the disk only when it raises
 //! its generation. While writes fail, membership continues in memory and is saved once the disk recovers. A write that
-//! takes ten seconds has failed. A crash loses the last few milliseconds of member events, and up to ten seconds of
-//! *routine* entries (`member-updated` and `service-health`) that no handler takes. Log ids are never reused: after a
-//! crash they continue in the new generation's range.
+//! takes ten seconds counts as failed. A crash loses the last few milliseconds of member events, and up to ten seconds
+//! of *routine* entries (`member-updated` and `service-health`) that no handler takes. Log ids are never reused: each
+//! generation has its own range of them, and after a crash they continue in the new generation's.
 //!
 //! A user event, its log entry and the response stored under its idempotency key are committed in
 //! one transaction before the client gets that response.
@@ -90,7 +90,8 @@ pub struct SqliteStore {
     pub(super) has_crashed: bool,
     node_id: NodeId,
     generation: Generation,
-    /// Delays user events during the first second of an in-memory store, whose generation may repeat a crashed run's.
+    /// An in-memory store takes its generation from the clock, so two runs that start in the same second share one.
+    /// Peers would drop the second run's user events as duplicates, so events wait until that second has ended.
     first_second: FirstSecond,
     /// The state of the previous run, until the node loads it.
     restored: Mutex<Restored>,
@@ -98,10 +99,11 @@ pub struct SqliteStore {
     stored_at: Vec<clock::Reading>,
     /// The times from which the node learns the ages of stored events and members.
     stamps: Mutex<Stamps>,
-    /// The id of the newest delivery that an earlier run has queued.
+    /// The id of the newest *call*, a delivery to a handler or webhook, that an earlier run has queued.
     last_earlier_call: u64,
-    /// The origins of the events of earlier runs, and when the last of each was stored.
+    /// The members that published the user events of earlier runs, and when the last event of each was stored.
     origins: Vec<(NodeName, clock::Reading)>,
+    /// The writer's queue. It is `None` only while the store is dropped.
     requests: Option<SyncSender<Request>>,
     writer: Option<JoinHandle<()>>,
     /// Whether dropping the store skips waiting for the writer thread.
@@ -151,7 +153,7 @@ impl SqliteStore {
             opened.disk_full,
         );
         let mut store = started.map_err(|error| error.at(&path))?;
-        store.shared.progress().shutdown_mark = opened.shutdown_mark;
+        store.shared.progress().shutdown_mark = opened.next_id_to_put_back;
         store.previous_generation = opened.previous_generation;
         store.stored_at = opened.stored_at;
         store.has_crashed = opened.has_crashed;
@@ -206,6 +208,7 @@ impl SqliteStore {
             *locked(&shared.notes) = notes::Notes::read(&connection).unwrap_or_default();
         }
         *locked(&shared.last_run) = last_run_row::read(&connection)?;
+        // The node reports the events that it has rejected or lost to the members that published them.
         restored.gaps = [
             winner_rows::read_rejected(&connection)?,
             event_rows::read_gaps(&connection)?,
@@ -320,11 +323,15 @@ impl SqliteStore {
         self.submit(task, Waiting::Done(reply)).is_ok() && answer.await.unwrap_or(false)
     }
 
-    /// Queues a task for the writer, unless the queue is full.
+    /// Queues a task for the writer. `waiting` is the caller's reply channel, which is returned if the queue is full.
+    ///
+    /// The watchdog holds that channel under a ticket, so that it can refuse the caller if the writer hangs in a write.
+    /// `Ok` therefore only means that the outcome will show on the channel.
     fn submit(&self, task: Task, waiting: Waiting) -> Result<(), Waiting> {
         let watchdog = &self.shared.watchdog;
         let ticket = watchdog.admit(waiting);
-        // While the disk hangs, the watchdog refuses the caller at once, and its task is no longer wanted.
+        // While the disk hangs, the watchdog refuses the caller at once, and its task is dropped. A task that records
+        // something that has already happened does not need its caller, and is queued anyway.
         if task.needs_caller() && !watchdog.is_waiting(ticket) {
             return Ok(());
         }
@@ -336,7 +343,10 @@ impl SqliteStore {
         else {
             return Ok(());
         };
-        match (error, watchdog.release(&[ticket]).pop().flatten()) {
+
+        // The task was not queued. Take the channel back, unless the watchdog has refused the caller already.
+        let unanswered = watchdog.release(&[ticket]).pop().flatten();
+        match (error, unanswered) {
             (TrySendError::Full(_), Some(waiting)) => Err(waiting),
             // If the writer has stopped, the caller sees its reply channel close.
             _ => Ok(()),
@@ -371,6 +381,7 @@ impl SqliteStore {
             {
                 Some(Err(TrySendError::Full(_))) if left().is_zero() => break false,
                 Some(Err(TrySendError::Full(refused))) => request = refused,
+                // The request is queued, or the writer has stopped and the wait below ends at once.
                 _ => break true,
             }
             std::thread::sleep(QUEUE_PAUSE);
@@ -386,6 +397,8 @@ impl SqliteStore {
         self.stuck.store(true, Ordering::Relaxed);
     }
 
+    /// Commits a higher `generation` and waits for that. A `renumbering` also gives new numbers to local events whose
+    /// numbers an earlier run may have used.
     fn raise_generation(
         &self,
         generation: Generation,
@@ -461,8 +474,9 @@ impl Store for SqliteStore {
     }
 
     fn record_acceptance(&self) -> bool {
-        // Saving a generation also marks it as accepted, even on a failing disk, so this saves the current one. Nobody
-        // waits for the result.
+        // A member has accepted this run's generation, so no later run may take a lower one. The writer marks every
+        // generation that it saves as accepted, even on a failing disk, so this saves the current one again. Nobody
+        // waits for the result, and `false` makes the node call again.
         let request = Request::Generation {
             generation: self.generation.0,
             renumbering: None,
@@ -579,6 +593,7 @@ impl Drop for SqliteStore {
     /// Waits for the writer before releasing the lock, unless [`Self::give_up`] was called or a write
     /// is overdue.
     fn drop(&mut self) {
+        // Closing the queue ends the writer thread.
         self.requests = None;
         let stuck = self.stuck.load(Ordering::Relaxed) || self.shared.watchdog.is_overdue();
         if let Some(writer) = self.writer.take()

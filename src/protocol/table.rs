@@ -8,6 +8,8 @@
 //! | *Gone*, and *listed* | Dead or left | Yes | For the retention |
 //! | *Gone*, and unlisted | Dead or left | No; the tombstone only rejects older records | As long again |
 //!
+//! A *record* holds a member's name, its metadata and a *claim*: which process has the name, and with which status.
+//!
 //! The active members, in the order of their name hashes, form the *ring*. The *fingerprint* is a checksum of the
 //! listed records, by which two nodes compare their tables. The *revision* counts changes for local readers. The
 //! [`retention`] is normally the setting `dead_retention`.
@@ -166,7 +168,7 @@ impl<A> Table<A> {
         Some((position, &mut self.entries[self.active.slot(position)]))
     }
 
-    /// Whether `member` is among the active ones.
+    /// Whether `member` is alive or suspect, and is not the local one.
     #[must_use]
     pub fn is_active(&self, member: NameHash) -> bool {
         member != self.local
@@ -224,14 +226,14 @@ impl<A> Table<A> {
         self.active.members().len() + 1
     }
 
-    /// The number of alive and suspect records, which is equal for equal tables. An evicted local
-    /// member does not count.
+    /// The number of alive and suspect records, which is equal for equal tables. Unlike `size`, it omits the local
+    /// member while its own record says dead or left, as after an eviction for packet loss.
     #[must_use]
     pub fn alive(&self) -> usize {
         self.active.members().len() + usize::from(self.is_local_alive())
     }
 
-    /// Whether the local member is alive by its own record.
+    /// Whether the local member is alive or suspect by its own record, or has no record yet.
     #[must_use]
     pub fn is_local_alive(&self) -> bool {
         let own = self.own.map(|slot| &self.entries[slot].record);
@@ -264,7 +266,7 @@ impl<A> Table<A> {
         self.changed_at
     }
 
-    /// Adds the members of `roster` without merging them one by one.
+    /// Adds the members of `roster`, the alive members with which simulated nodes start, without merging each.
     ///
     /// # Panics
     /// The table already holds another member.
@@ -302,7 +304,8 @@ impl<A> Table<A> {
     }
 
     /// Merges a record. Returns `None` if nothing visible changed, or if the member is unknown and
-    /// either its record has expired or the table is full.
+    /// either its record has expired or the table is full. `new_arrivals` creates the heartbeat statistics of a new
+    /// member.
     pub fn merge(
         &mut self,
         now: Instant,
@@ -310,7 +313,8 @@ impl<A> Table<A> {
         new_arrivals: impl FnOnce() -> A,
     ) -> Option<Change> {
         let member = incoming.record.name.hash();
-        // A death or a leave is dated from its decision, so that all nodes unlist it at about the same time.
+        // A death or a leave is dated from its decision, so that all nodes unlist it at about the same time. The update
+        // says how long ago that was.
         let decided = now.before(incoming.age.duration());
         let Some(slot) = self.slot_of(member) else {
             return self.insert(now, incoming, decided, new_arrivals());
@@ -338,6 +342,7 @@ impl<A> Table<A> {
         }
 
         let change = change(&record_before, &entry.record, since_before);
+        // `Record::joined` returns the same allocation if the record is unchanged.
         if !Arc::ptr_eq(&record_before, &entry.record) {
             let after = self.place(&self.entries[slot].record);
             self.update_zones(member, self.place(&record_before), after);
@@ -420,7 +425,7 @@ impl<A> Table<A> {
         }
     }
 
-    /// Removes all active members except the local one.
+    /// Removes all active members except the local one, for a node that resets its state. Tombstones stay.
     pub fn drop_active(&mut self, now: Instant) {
         for member in self.active.members().to_vec() {
             let Some(slot) = self.active.find(member) else {
@@ -516,7 +521,8 @@ impl<A> Table<A> {
         self.recent_changes.push_back(member);
     }
 
-    /// Counts a change of `member`, whose contribution to the fingerprint has gone from `before` to `after`.
+    /// Counts a change of `member`, whose contribution to the fingerprint has gone from `before` to `after`. A member
+    /// that is absent or unlisted contributes 0.
     fn note_change(&mut self, member: NameHash, now: Instant, before: u64, after: u64) {
         self.bump_revision(member);
         if before != after {

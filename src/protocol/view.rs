@@ -1,7 +1,9 @@
 //! Read-only views of a node, for snapshots, simulators and tests.
 //!
 //! A member is *listed* while the table shows it: when it is alive or suspect, and for `dead_retention` after it has
-//! died or left.
+//! died or left. A member that an operator has *forgotten* (removed for good) is not listed.
+//!
+//! A *generation* numbers the runs of a member. A member *holds* this node's table if its own table is equal to it.
 
 mod saving;
 
@@ -37,7 +39,7 @@ pub struct MemberState {
     pub local: bool,
     /// The id of the process that holds the name.
     pub node_id: NodeId,
-    /// The member's incarnation, which grows with each refutation.
+    /// The member's incarnation, which grows each time that it refutes a suspicion or a report of its death.
     pub incarnation: Incarnation,
     /// The member's generation.
     pub generation: Generation,
@@ -156,6 +158,8 @@ impl Node {
     /// The condition of this node.
     #[must_use]
     pub fn state(&self) -> NodeState {
+        // An `Outsider` is not a member: it has never joined, was refused, has lost its name or is leaving. A pending
+        // `handover` is the first step of a departure, in which the node passes its events on to the others.
         let isolated = self.view() == ClusterView::Alone;
         NodeState {
             ready: (self.cx.run_state == RunState::Ready || isolated)
@@ -362,8 +366,9 @@ impl Node {
     pub fn agreement(&self, now: Instant) -> AgreementState {
         let gossip = &self.subsystems.piggyback.gossip;
         let alive = self.cx.table.alive();
-        let all_hold = gossip.agreeing() == alive && !self.subsystems.membership.is_isolated();
-        let mut laggards = if all_hold {
+        // Looking for laggards is skipped if there can be none.
+        let all_hold_table = gossip.agreeing() == alive && !self.subsystems.membership.is_isolated();
+        let mut laggards = if all_hold_table {
             Vec::new()
         } else {
             gossip.laggards(&self.cx, now)
@@ -464,8 +469,9 @@ impl Node {
         Some(self.subsystems.membership.allowance(&self.cx, name.hash()))
     }
 
-    /// The share of recent probes that were lost, if this node's own host is the likely cause. That needs
-    /// lasting loss towards most of its peers, at least two, and within its own zone, or else a faulty link.
+    /// The share of recent probes that were lost, if this node's own host is the likely cause. That is so if its link has
+    /// been found faulty, or if the loss lasts, affects most of its peers (at least two), and also occurs within its
+    /// own zone.
     #[must_use]
     pub fn host_loss(&self) -> Option<f64> {
         self.subsystems.membership.host_loss(&self.cx)
@@ -529,7 +535,7 @@ impl Node {
         self.subsystems.lifecycle.forgetting(&self.cx, name)
     }
 
-    /// The members of which the table holds only a tombstone.
+    /// The forgotten members, whose entries are gossiped but not shown.
     pub(crate) fn forgotten_members(&self) -> impl Iterator<Item = &NodeName> {
         let entries = self.cx.table.iter().map(|(_, entry)| entry);
         entries

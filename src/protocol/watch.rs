@@ -7,7 +7,8 @@
 //!
 //! Each agent keeps about four idle TCP connections for this, with a keepalive every 30 s.
 //!
-//! Watch handshakes use fresh nonces, so a replay cannot hold a connection.
+//! The handshake is a ping with the watcher's nonce, an ack that echoes it and adds another, and a message that echoes
+//! that one. The nonces are fresh, so a replay cannot hold a connection.
 
 mod incoming;
 mod outgoing;
@@ -36,7 +37,7 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The watches of a node in both directions.
 #[derive(Clone, Debug, Default)]
 pub struct Watches {
-    /// Whether the driver executes [`WatchAction`]s.
+    /// Whether the driver, which does the I/O for this deterministic core, executes [`WatchAction`]s.
     pub enabled: bool,
     /// Whether a member may have joined or restarted since the watches were last chosen.
     is_outdated: bool,
@@ -45,7 +46,8 @@ pub struct Watches {
 }
 
 impl Watches {
-    /// Brings the watches into line with the member table.
+    /// Brings the watches into line with the member table. A node has none unless it is `Ready`: a member that is
+    /// neither joining nor leaving.
     pub fn follow_table(&mut self, cx: &mut Context) {
         if self.enabled && cx.run_state == RunState::Ready {
             self.is_outdated = false;

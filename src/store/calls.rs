@@ -19,17 +19,19 @@ impl SqliteStore {
     /// only an operator can retry them.
     pub fn tell(&self, targets: Vec<Target>) {
         if let Some(log) = self.events.get() {
-            // Unsaved entries that no old target wants are marked as handled, so that the new targets do not get events
-            // from before they were configured.
+            // Deliveries are queued when a log entry is saved, and an entry that no target wants may wait for a later
+            // batch. Such entries are marked as handled here, so that the new targets do not get events from before
+            // they were configured. The head is read first, so that the check covers every entry up to it.
             let head = log.head();
-            if !self.shared.must_save(log) {
+            let can_all_wait = !self.shared.must_save(log);
+            if can_all_wait {
                 self.shared.note_told(head);
             }
         }
         self.shared.targets.store(targets.into());
     }
 
-    /// The deliveries that were failing at the last sweep.
+    /// The deliveries that were failing at the writer's last periodic sweep of the database.
     pub(crate) fn failing_calls(&self) -> Vec<FailingCalls> {
         self.shared.progress().failing_calls.clone()
     }
@@ -39,6 +41,8 @@ impl SqliteStore {
         &self,
         work: impl FnOnce(&Transaction<'_>, &[Target]) -> rusqlite::Result<T> + Send + 'static,
     ) -> oneshot::Receiver<T> {
+        // The result must not reach the caller before the commit. The job therefore leaves it in `result`, and the
+        // writer runs `forward` once it has committed.
         let (reply, answer) = oneshot::channel();
         let (done, mut result) = oneshot::channel();
         // An error means that the caller has gone, here and below.
@@ -46,9 +50,9 @@ impl SqliteStore {
             drop(done.send(work(transaction, targets)?));
             Ok(())
         });
-        let tell = move || drop(result.try_recv().map(|outcome| reply.send(outcome)));
+        let forward = move || drop(result.try_recv().map(|outcome| reply.send(outcome)));
         // If the queue is full, the caller sees its reply channel close.
-        let _ = self.submit(Task::Job(job), Waiting::Job(Box::new(tell)));
+        let _ = self.submit(Task::Job(job), Waiting::Job(Box::new(forward)));
         answer
     }
 }

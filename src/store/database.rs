@@ -1,4 +1,7 @@
 //! Opens, creates and migrates the database.
+//!
+//! Two files lie beside it. SQLite's write-ahead log (*WAL*) holds the latest commits, until a *checkpoint* copies them
+//! into the database. The *watermark* file repeats the id of the newest event, so that a start can detect lost commits.
 
 mod integrity;
 pub(super) mod lock;
@@ -130,6 +133,7 @@ pub(super) struct Found {
 enum Header {
     Absent,
     Damaged,
+    /// The SQLite database of another application.
     Foreign,
     Ours { schema: u32, wal: bool },
 }
@@ -142,8 +146,7 @@ pub(super) fn find(path: &Path) -> Result<Option<Found>, StoreError> {
     };
 
     if prepare_recovery(path) {
-        // The loss is recorded. The watermark file, which reveals lost commits, would report it again. It may be
-        // absent.
+        // Part of the WAL was lost, and that is now on record. The watermark, if there is one, would report it again.
         let _ = fs::remove_file(watermark_of(path));
     }
     match header(path).map_err(|error| failed(error.to_string()))? {
@@ -195,10 +198,11 @@ pub(super) fn find_without_writing(path: &Path) -> Option<Found> {
         return None;
     };
 
-    // Normal locking needs the WAL's index file, which cannot be created on a full disk. That file exists if a backup
-    // is connected. Otherwise exclusive locking is possible, and needs no such file.
+    // Normal locking needs the WAL's index file, which cannot be created on a full disk. That file exists if another
+    // program, such as a backup, is connected. Otherwise exclusive locking is possible, and needs no such file.
     ["normal", "exclusive"].into_iter().find_map(|mode| {
         let connection = connect_as_is(path, OpenFlags::SQLITE_OPEN_READ_WRITE).ok()?;
+        // A checkpoint on closing would write to the database.
         connection
             .set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)
             .ok()?;
@@ -212,13 +216,14 @@ pub(super) fn find_without_writing(path: &Path) -> Option<Found> {
     })
 }
 
-/// The watermark file of the database at `path`. It repeats the id of the newest log entry, to reveal lost commits.
+/// The watermark file of the database at `path`.
 pub(super) fn watermark_of(path: &Path) -> PathBuf {
     path.with_extension("commits")
 }
 
 /// Opens the database without creating a WAL for it.
 pub(super) fn connect_as_is(path: &Path, flags: OpenFlags) -> rusqlite::Result<Connection> {
+    // SQLite creates no WAL for an immutable database, but would also ignore one that exists.
     let immutable = u8::from(!with_suffix(path, "-wal").exists());
     let bytes = path.as_os_str().as_bytes();
     let escaped = String::from_iter(bytes.iter().map(|byte| format!("%{byte:02x}")));
@@ -227,11 +232,13 @@ pub(super) fn connect_as_is(path: &Path, flags: OpenFlags) -> rusqlite::Result<C
     Connection::open_with_flags(uri, flags | OpenFlags::SQLITE_OPEN_URI)
 }
 
-/// Calls [`wal::prepare_recovery`], and records any loss for the operator. Returns whether there was one.
+/// Readies the WAL after writes that may not have reached the disk; see [`wal::prepare_recovery`]. Unreadable *frames*
+/// (pages in the WAL) are cut off. Records such a loss for the operator, and returns whether there was one.
 pub(super) fn prepare_recovery(path: &Path) -> bool {
-    let has_lost_frames = wal::prepare_recovery(path, true).is_some();
+    let may_lose_frames = true;
+    let has_lost_frames = wal::prepare_recovery(path, may_lose_frames).is_some();
     if has_lost_frames {
-        // The loss has been logged.
+        // The loss has been logged, so a failure to record it hides nothing.
         let _ = files::record_damage(path, "-wal");
     }
     has_lost_frames
@@ -263,6 +270,7 @@ fn schema_of(connection: &Connection) -> rusqlite::Result<u32> {
 
 fn header(path: &Path) -> io::Result<Header> {
     // From SQLite's file format.
+    const HEADER_BYTES: usize = 100;
     const WRITE_VERSION_OFFSET: usize = 18;
     const USER_VERSION_OFFSET: usize = 60;
     const APPLICATION_ID_OFFSET: usize = 68;
@@ -273,7 +281,7 @@ fn header(path: &Path) -> io::Result<Header> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Header::Absent),
         Err(error) => return Err(error),
     };
-    let mut bytes = [0; 100];
+    let mut bytes = [0; HEADER_BYTES];
     match file.read_exact(&mut bytes) {
         Ok(()) => {}
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(Header::Damaged),
@@ -296,6 +304,7 @@ fn header(path: &Path) -> io::Result<Header> {
     })
 }
 
+/// Checks, repairs and migrates the database, and reads its state. `wal` says whether it is in WAL mode already.
 fn read(path: &Path, wal: bool) -> rusqlite::Result<Found> {
     files::restrict_permissions(path);
     let mut connection = connect(path)?;
@@ -317,12 +326,13 @@ fn read(path: &Path, wal: bool) -> rusqlite::Result<Found> {
     restore(connection)
 }
 
+/// Reads the previous run's state.
 pub(super) fn restore(connection: Connection) -> rusqlite::Result<Found> {
-    let (identity, next_event_id, seen) = rows::read_node(&connection)?;
+    let (identity, next_event_id, last_write) = rows::read_node(&connection)?;
     let (events, recent) = event_rows::read_log(&connection, Clock::resume(&connection)?.now())?;
     let (user_events, stored_at) = recent.into_iter().unzip();
     let restored = Restored {
-        members: rows::read_members(&connection, seen)?,
+        members: rows::read_members(&connection, last_write)?,
         events,
         next_event_id,
         user_events,
@@ -407,7 +417,8 @@ pub(super) fn reconnect(path: &Path) -> rusqlite::Result<Connection> {
     Ok(connection)
 }
 
-/// Must precede the first write of a connection to an existing database. See [`wal`].
+/// Writes the WAL over itself and syncs it. This must precede the first write of a connection to an existing database:
+/// after a failed `fsync`, commits may exist only in the kernel's cache, and new ones would follow a hole. See [`wal`].
 pub(super) fn rewrite_wal(connection: &mut Connection, path: &Path) -> rusqlite::Result<()> {
     let write_lock = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
     let Err(error) = wal::rewrite(path) else {
@@ -435,6 +446,7 @@ pub(super) fn create(path: &Path, identity: &Identity) -> Result<Connection, Wri
 pub(super) fn stage_copy(connection: &Connection, path: &Path) -> Result<PathBuf, WriteError> {
     let staged = stage(path)?;
     connection.execute(
+        // The path is passed as bytes, because it need not be UTF-8.
         "vacuum into cast(?1 as text)",
         [staged.as_os_str().as_bytes()],
     )?;

@@ -36,8 +36,8 @@ pub(crate) fn sum(parts: &[&[u8]]) -> Sum {
 }
 
 /// Returns the fingerprint of a request: its method, path and query, and body.
-pub(crate) fn fingerprint(method: &str, target: &str, body: &[u8]) -> Sum {
-    sum(&[method.as_bytes(), target.as_bytes(), body])
+pub(crate) fn fingerprint(method: &str, path_and_query: &str, body: &[u8]) -> Sum {
+    sum(&[method.as_bytes(), path_and_query.as_bytes(), body])
 }
 
 /// Derives the cluster-wide event key from the idempotency key of a `principal`, the authenticated client.

@@ -28,10 +28,12 @@ pub struct RingFile {
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct RingJson {
+    /// The id of the key with which messages are encrypted.
     primary: String,
     /// The change that made it the primary key.
     primary_at: StampJson,
-    /// Records of removals up to this counter value may have been discarded.
+    /// A removed key stays in `keys` as a record of its removal. Such records may have been discarded if their
+    /// `at.count` is at most this.
     forgotten: u64,
     keys: Vec<KeyJson>,
 }
@@ -44,6 +46,7 @@ struct KeyJson {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     key: Option<Zeroizing<String>>,
     removed: bool,
+    /// The change that added or removed the key.
     at: StampJson,
 }
 

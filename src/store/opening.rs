@@ -1,12 +1,16 @@
-//! Opens the database of a data directory, and records the generation of a new run.
+//! Opens the database of a data directory, and records the *generation*: the number by which peers tell the new run of
+//! this node from its earlier ones.
 //!
-//! On a full disk, the run records its generation in a [mark](generation), a file name that needs no free block,
-//! instead of a commit. The writer makes that commit once there is room.
+//! The generation is the Unix time in seconds, or the previous generation plus one if that is higher. There is one
+//! exception. Members refuse a generation that is over a day ahead of their clocks, as after a start with a fast clock.
+//! If none has accepted such a generation, the new run *goes back* to a lower one; see [`generation`].
 //!
-//! The agent exits with status 1 if the mark fails too.
+//! The generation is normally committed to the database. On a full disk, the run records it in a *mark* instead: a
+//! file name, which needs no free block. The store's writer thread makes the commit once there is room. Until then the
+//! agent lists the problem `store-failing`, and its event handlers and its votes on locks wait. The agent exits with
+//! status 1 if the mark fails too.
 //!
-//! An agent that starts on a full disk lists `store-failing`, and its handlers and voter wait until it can write. If
-//! the database is missing at a start, the agent gets a new id, and moves a leftover write-ahead log to
+//! If the database is missing, the agent gets a new node id, and moves a leftover write-ahead log to
 //! `rumord.db.stale-SECONDS-wal`.
 
 pub(super) mod generation;
@@ -36,7 +40,7 @@ use crate::node::Restored;
 const ROOM_BYTES: usize = 1 << 20;
 
 /// The way in which a run makes its generation durable.
-enum Record {
+enum RecordedBy {
     Commit,
     Mark,
 }
@@ -51,14 +55,18 @@ pub(super) struct Opened {
     pub(super) previous_generation: Option<Generation>,
     /// Whether the last run that could write ended without a shutdown.
     pub(super) has_crashed: bool,
-    /// The next event id, which the last run stored as the sign of a clean shutdown. Opening clears it, and it is put
-    /// back if no node runs on the store, so that a failed start does not look like a crash.
-    pub(super) shutdown_mark: Option<u64>,
+    /// The database holds the next event id only after a clean shutdown, because each start clears it. If this start
+    /// fails before its node runs, the writer puts this value back, so that the failure does not look like a crash.
+    pub(super) next_id_to_put_back: Option<u64>,
     /// The error of a full disk. The connection can then only read.
     pub(super) disk_full: Option<io::Error>,
 }
 
-/// `dir` must be locked. `random` supplies the node id for a new database.
+/// Opens or creates the database in `dir`, which must be locked, for a run that starts at Unix time `now`. `random`
+/// supplies the node id for a new database.
+///
+/// `local` is this node's name, if the caller knows it. Without it the node's own stored events cannot be renumbered,
+/// which may keep the run from going back.
 pub(super) fn open(
     local: Option<&NodeName>,
     dir: &Path,
@@ -76,9 +84,11 @@ pub(super) fn open(
             }
             WriteError::from(error).at(&path)
         })?;
+        // The committed generation supersedes all marks.
         generation::remove_marks(dir, u64::MAX);
         Ok(opened)
     });
+    // Only a failure to read or write can be due to a full disk.
     let error = match outcome {
         Err(error @ StoreError::File { .. }) => error,
         outcome => return outcome,
@@ -91,10 +101,11 @@ pub(super) fn open(
     let Some(found) = database::find_without_writing(&path) else {
         return Err(error);
     };
-    let mut opened = resume(found, dir, cluster, now, Record::Mark)?;
+    let mut opened = resume(found, dir, cluster, now, RecordedBy::Mark)?;
     generation::mark(dir, opened.identity.generation).map_err(|_| error)?;
 
-    opened.shutdown_mark = None;
+    // Nothing was committed, so the stored id has not been cleared.
+    opened.next_id_to_put_back = None;
     opened.disk_full = Some(disk_full);
     Ok(opened)
 }
@@ -111,12 +122,14 @@ fn open_for_writing(
 
     let opened = match database::find(&path)? {
         Some(mut found) => {
+            // A run must stay above the generations of all stored events. Events that this node published under a fast
+            // clock would thus keep it from going back, so they are moved to lower generations first.
             if let Some(local) = local {
                 let marked = generation::highest_mark(dir).map_err(|error| failed(error.into()))?;
                 found = renumbering::lower_own_events(found, local, marked, now)
                     .map_err(|error| failed(error.into()))?;
             }
-            resume(found, dir, cluster, now, Record::Commit)?
+            resume(found, dir, cluster, now, RecordedBy::Commit)?
         }
         None => {
             let identity = Identity {
@@ -136,7 +149,7 @@ fn open_for_writing(
                 stored_at: Vec::new(),
                 previous_generation: None,
                 has_crashed: false,
-                shutdown_mark: Some(NO_EVENT_ID),
+                next_id_to_put_back: Some(NO_EVENT_ID),
                 disk_full: None,
             }
         }
@@ -144,13 +157,14 @@ fn open_for_writing(
     Ok(opened)
 }
 
-/// Plans the run that follows the one in the database, and any that have only left a mark.
+/// Chooses the generation and the log ids of the new run, without writing anything. It follows the run in the database,
+/// and any later ones that could only leave a mark.
 fn resume(
     found: Found,
     dir: &Path,
     cluster: &str,
     now: u64,
-    record: Record,
+    recorded_by: RecordedBy,
 ) -> Result<Opened, StoreError> {
     let path = dir.join(database::FILE);
     let stored = found.identity;
@@ -160,15 +174,19 @@ fn resume(
     let mut restored = found.restored;
 
     let accepted = stored.highest_accepted(marked);
-    let last = match record {
-        Record::Commit => {
+    let must_exceed = match recorded_by {
+        RecordedBy::Commit => {
+            // Even a run that goes back stays above the accepted generations and those of the stored events. The
+            // `marks` here are the high-water marks of event sequences, not files.
             let of_events = restored.marks.iter().map(|mark| mark.upto.generation.0);
-            generation::to_exceed(previous, of_events.fold(accepted, u64::max), now)
+            let floor = of_events.fold(accepted, u64::max);
+            generation::to_exceed(previous, floor, now)
         }
-        // A mark below the stored generation would be taken for an earlier run's.
-        Record::Mark => previous,
+        // This run cannot go back: the next start would take a mark below the stored generation for an earlier run's.
+        RecordedBy::Mark => previous,
     };
-    let generation = next_generation(last, now, &path)?;
+    let generation = next_generation(must_exceed, now, &path)?;
+    // Skip the generations that events were moved away from, because clients may have seen them in event ids.
     let generation = renumbering::first_unused(&found.connection, generation)
         .map_err(|error| WriteError::from(error).at(&path))?;
     if generation <= previous {
@@ -180,16 +198,21 @@ fn resume(
         );
     }
 
-    // Log ids come from a range per generation, and must never go back, even if the generation does. Skip a range for
-    // each run that may have left only a mark: each of those has raised the generation by at least one.
-    let last_log = stored.bounds.log.unwrap_or(stored.generation);
-    let log = last_log.saturating_add(previous - stored.generation + 1);
+    // Each generation has its own range of log ids. Ids must never go back, even if the generation does, so the run
+    // uses the range of a higher generation if its own is too low. That range must follow the stored run's, and one for
+    // each run that has only left a mark. Each of those runs has raised the generation by at least one.
+    let stored_log_generation = stored.bounds.log.unwrap_or(stored.generation);
+    let marked_runs_max = previous - stored.generation;
+    let log_generation_min = stored_log_generation.saturating_add(marked_runs_max + 1);
     let bounds = Bounds {
         accepted: Some(accepted),
-        log: (log > generation).then_some(log),
+        log: (log_generation_min > generation).then_some(log_generation_min),
     };
 
-    let shutdown_mark = restored.next_event_id;
+    let id_at_shutdown = restored.next_event_id;
+
+    // Another cluster's database is refused if it has members or user events. Otherwise the run starts afresh, and
+    // `begin_run` deletes the remaining data.
     check_cluster(&stored.cluster, cluster, &path, || {
         !restored.members.is_empty() || !restored.user_events.is_empty()
     })?;
@@ -197,9 +220,13 @@ fn resume(
         restored = Restored::default();
     }
 
-    // The stored next id is obsolete if a later run has left a mark, because that run has issued ids too.
-    let is_latest = marked <= stored.generation;
-    let next_event_id = shutdown_mark.map(|id| if is_latest { id } else { NO_EVENT_ID });
+    // The next event id has three states:
+    // - `None`: the stored run did not shut down cleanly.
+    // - `Some(NO_EVENT_ID)`: nothing crashed, but there is no id to continue from. Either no node has run yet, or a
+    //   later run has left a mark, and has issued ids that the database does not know.
+    // - Any other id: the log continues there. In the first two states it starts a new range instead.
+    let is_stored_run_latest = marked <= stored.generation;
+    let next_event_id = id_at_shutdown.map(|id| if is_stored_run_latest { id } else { NO_EVENT_ID });
     restored.next_event_id = next_event_id.filter(|&id| id != NO_EVENT_ID);
     restored.log_generation = bounds.log.map(Generation);
 
@@ -214,13 +241,14 @@ fn resume(
         restored,
         stored_at: found.stored_at,
         previous_generation: Some(Generation(previous)),
-        has_crashed: shutdown_mark.is_none(),
-        shutdown_mark: next_event_id,
+        has_crashed: id_at_shutdown.is_none(),
+        next_id_to_put_back: next_event_id,
         disk_full: None,
     })
 }
 
-/// Tries a write, because SQLite's errors do not always name a full disk, and the free space does not show a quota.
+/// Returns the error of a trial write if the disk is full. A trial is needed because SQLite's errors do not always name
+/// a full disk, and the free space does not show a quota.
 fn lack_of_room(dir: &Path) -> Option<io::Error> {
     use io::ErrorKind::{QuotaExceeded, StorageFull};
 

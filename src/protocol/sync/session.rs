@@ -1,4 +1,7 @@
 //! The requests and retries of a sync that this node initiated.
+//!
+//! A *sync* repairs the differences between this node's member table and one peer's. An *attempt* at it consists of one
+//! or more requests, and the reply to each may come in several *parts*. A *stream* is a TCP connection.
 
 use std::time::Duration;
 
@@ -26,7 +29,9 @@ pub enum Path {
 /// A request without a complete reply.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Open {
+    /// Identifies the request. Its reply repeats this value.
     ask: Ask,
+    /// The stream that carries the request, or `None` for UDP.
     stream: Option<ExchangeId>,
     /// A bit for each part of a UDP reply that has arrived.
     heard: u32,
@@ -36,11 +41,11 @@ struct Open {
 #[derive(Clone, Debug)]
 pub struct Session {
     pub member: NameHash,
-    /// The salt for record ids.
+    /// The salt of the hashes by which the two sides identify their records.
     pub salt: Salt,
     /// The cookie that the member issued. Echoing it proves that this node's source address is not forged.
     pub cookie: Option<Cookie>,
-    /// Records that changed one of the two tables.
+    /// The number of transferred records that changed one of the two tables.
     pub moved: usize,
     /// The number of records sent, which bounds how many the member can claim to have merged.
     pub sent: usize,
@@ -99,7 +104,7 @@ impl Session {
         self.tries < TRIES_MAX
     }
 
-    /// Drops the open requests in order to repeat the attempt.
+    /// Drops the open requests in order to repeat the attempt with a new cookie. This does not use up an attempt.
     pub fn start_over(&mut self) {
         self.open.clear();
     }
@@ -115,7 +120,8 @@ impl Session {
         self.requests <= REQUESTS_MAX
     }
 
-    /// Records part of a reply. Returns whether it was expected.
+    /// Records that part `place.part` (from 0) of `place.of` has arrived in reply to `ask`. Returns whether it was
+    /// expected and is no duplicate.
     pub fn answered(&mut self, ask: Ask, place: Place) -> bool {
         let Some(at) = self.open.iter().position(|open| open.ask == ask) else {
             return false;

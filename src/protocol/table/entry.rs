@@ -1,4 +1,8 @@
 //! A table entry and its contribution to the fingerprint, the checksum by which two nodes compare their tables.
+//!
+//! A member's record has a *claim*, which gives its status and identifies its *process* by node id and *generation*, a
+//! number that grows with each restart. A member is *active* while it is alive or suspect, and *gone* once it is dead
+//! or has left. The entry of a member that is gone is its *tombstone*.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -27,8 +31,8 @@ pub struct Entry<A> {
     pub listed: bool,
     /// Whether this node declared the member dead while it could reach no peer. Such a verdict is not gossiped.
     pub isolated_verdict: bool,
-    /// Whether the record's metadata is still shown if it belongs to the member's previous process. That holds if the
-    /// member has been alive or suspect throughout its restart.
+    /// After a restart, the record holds the previous process's metadata until the new has arrived. This says whether
+    /// to show it meanwhile, which is so if the member has been active throughout the restart.
     pub keeps_metadata: bool,
     /// The statistics of the member's heartbeats, for the failure detector.
     pub arrivals: A,
@@ -101,7 +105,8 @@ impl<A> Entry<A> {
         Age::from_duration(now.since(self.since))
     }
 
-    /// Merges the heartbeat version, which is valid only within its generation.
+    /// Merges the heartbeat version, which is valid only within its generation. `self.record` is already merged, and
+    /// `before` is what it was.
     pub(super) fn join_version(&mut self, before: &Record, incoming: &RecordUpdate) {
         let generation = self.record.claim.generation;
         if before.claim.generation != generation {
@@ -112,8 +117,8 @@ impl<A> Entry<A> {
         }
     }
 
-    /// Updates `since` and returns whether a new status, death or leave began. Repeating a verdict
-    /// must not make the death younger (quickwit-oss/chitchat PR#123).
+    /// Updates `since` after the claim `incoming` has been merged into `before`, and returns whether a new status,
+    /// death or leave began. `decided` is the time of the incoming death or leave, according to its sender.
     pub(super) fn update_since(
         &mut self,
         before: StatusClaim,
@@ -130,6 +135,8 @@ impl<A> Entry<A> {
         if is_new_status {
             self.since = if gone { decided } else { now };
         } else if gone && incoming == after {
+            // The same death or leave has arrived again. The earlier date wins, because repeating a verdict must not
+            // make the death younger (quickwit-oss/chitchat PR#123).
             self.since = self.since.min(decided);
         }
         is_new_status
@@ -203,7 +210,8 @@ pub(super) fn record_hash(record: &Record) -> u64 {
         Status::Suspect => Status::Alive,
         status => status,
     };
-    let metadata = record
+    // `u64::MAX` stands for metadata that has not arrived.
+    let metadata_version = record
         .current_metadata()
         .map_or(u64::MAX, |metadata| metadata.version.into());
     let mut bytes = [0; 58];
@@ -214,7 +222,7 @@ pub(super) fn record_hash(record: &Record) -> u64 {
     bytes[28..30].copy_from_slice(&claim.strikes.to_be_bytes());
     bytes[30] = status as u8;
     bytes[31] = u8::from(claim.forgotten);
-    bytes[32..40].copy_from_slice(&metadata.to_be_bytes());
+    bytes[32..40].copy_from_slice(&metadata_version.to_be_bytes());
     // Two processes started from copies of one data directory can agree in all of the above, but not in their address.
     if let Some(address) = record.current_metadata().map(|metadata| metadata.address) {
         let ip = match address.ip() {

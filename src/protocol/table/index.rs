@@ -1,4 +1,4 @@
-//! The index from name hashes to table entries.
+//! The index from the hashes of member names to *slots*, the positions in the member table's list of entries.
 
 use crate::member::NameHash;
 use crate::wire::NameHashHigh;
@@ -13,7 +13,7 @@ const STEP: usize = 8;
 #[derive(Clone, Debug, Default)]
 pub struct Index {
     members: Vec<NameHash>,
-    /// The entry index for each ring position.
+    /// The slot for each ring position.
     slots: Vec<u32>,
 }
 
@@ -24,13 +24,13 @@ impl Index {
         &self.members
     }
 
-    /// The entry index of `member`.
+    /// The slot of `member`.
     #[must_use]
     pub fn find(&self, member: NameHash) -> Option<usize> {
         Some(self.slot(self.position(member).ok()?))
     }
 
-    /// The entry index of the member at `position`.
+    /// The slot of the member at `position`.
     #[must_use]
     pub fn slot(&self, position: usize) -> usize {
         self.slots[position] as usize
@@ -38,6 +38,7 @@ impl Index {
 
     /// The ring position of `member`, or as the error its insertion point.
     pub fn position(&self, member: NameHash) -> Result<usize, usize> {
+        // A member that sorts after all others needs no search.
         if self.members.last().is_none_or(|&last| last < member) {
             return Err(self.members.len());
         }
@@ -51,8 +52,8 @@ impl Index {
         }
     }
 
-    /// The position of the only member whose hash has the high half `high`. The position `near` is the caller's guess,
-    /// and is tried first.
+    /// The position of the only member whose hash has the high half `high`. It is `None` if no member or several have
+    /// it. The position `near` is the caller's guess, and is tried first.
     #[must_use]
     pub fn single_with(&self, high: NameHashHigh, near: usize) -> Option<usize> {
         let at = |position: usize| {
@@ -60,6 +61,7 @@ impl Index {
                 .get(position)
                 .map(|&member| NameHashHigh::of(member))
         };
+        // Members with the same high half are adjacent. Find the first, then check that no second follows.
         let is_first = at(near) == Some(high) && (near == 0 || at(near - 1) != Some(high));
         let first = if is_first {
             near
@@ -122,7 +124,7 @@ impl Index {
         self.slots.reserve_exact(more);
     }
 
-    /// Inserts `member` or updates its entry index.
+    /// Inserts `member` or updates its slot.
     pub fn set(&mut self, member: NameHash, slot: usize) {
         let slot = slot as u32; // at most `MEMBERS_MAX`
         match self.position(member) {
@@ -151,15 +153,15 @@ impl Index {
         }
     }
 
-    /// All members with their entry indices.
+    /// All members with their slots.
     pub fn iter(&self) -> impl Iterator<Item = (NameHash, usize)> {
         let slots = self.slots.iter().map(|&slot| slot as usize);
         self.members.iter().copied().zip(slots)
     }
 }
 
-/// Reserves room for one more item, growing by an eighth. Doubling would waste half of a large
-/// table.
+/// Reserves room for one more item, growing by an eighth, plus four so that a small list grows too. Doubling would
+/// waste half of a large table.
 pub fn grow_gently<T>(list: &mut Vec<T>) {
     if list.len() == list.capacity() {
         list.reserve_exact(list.len() / 8 + 4);

@@ -1,5 +1,8 @@
-//! Tombstone expiry. A departed member is *listed* for the retention: it is gossiped, and counts in the fingerprint. It
-//! is then *unlisted*, and only rejects older records. Finally it is purged.
+//! Tombstone expiry. A *tombstone* is the entry of a member that has died or left.
+//!
+//! It is *listed* for the *retention*, normally the setting `dead_retention`: it is gossiped, and counts in the
+//! *fingerprint*, the sum of record hashes by which two nodes compare their tables. It is then *unlisted* for as long
+//! again, and only rejects older records. Finally it is purged.
 
 use std::time::Duration;
 
@@ -26,6 +29,8 @@ impl<A> Table<A> {
         };
         let unlisted = older_than(self.retention());
         let mut purged = older_than(self.retention().saturating_mul(2));
+        // The table follows the longest retention of any running member. If that member has just stopped, purging
+        // pauses, because another member may turn out to have a long retention too.
         if now < self.retention.purge_from {
             purged.clear();
         }
@@ -33,7 +38,8 @@ impl<A> Table<A> {
         for (member, slot) in unlisted {
             let entry = &mut self.entries[slot];
             let before = entry.listed_hash();
-            if std::mem::take(&mut entry.listed) {
+            let was_listed = std::mem::take(&mut entry.listed);
+            if was_listed {
                 self.list_dead(member, false);
                 self.note_change(member, now, before, 0);
             }
@@ -47,8 +53,7 @@ impl<A> Table<A> {
     }
 
     /// Whether the fingerprint `other` differs only because one node unlisted some tombstones
-    /// slightly earlier. Tombstones expire in order of age, so only prefixes and suffixes of that
-    /// order need checking.
+    /// slightly earlier.
     #[must_use]
     pub fn differs_by_age(&self, now: Instant, other: u64) -> bool {
         let margin = AGE_MARGIN + self.retention() / AGE_MARGIN_SHARE;
@@ -61,7 +66,8 @@ impl<A> Table<A> {
         near.sort_unstable_by_key(|entry| (entry.since, entry.record.name.hash()));
         let (listed, unlisted): (Vec<_>, Vec<_>) = near.into_iter().partition(|entry| entry.listed);
 
-        // The other node may have unlisted the oldest that are listed here, or still list the latest that are not.
+        // Tombstones expire oldest first, so not every subset needs trying. If the other node is ahead, it has unlisted
+        // the oldest one, two or more that are listed here. If it is behind, it still lists the youngest that are not.
         let mut ahead = self.fingerprint;
         let other_is_ahead = listed.iter().any(|entry| {
             ahead = ahead.wrapping_sub(entry::record_hash(&entry.record));

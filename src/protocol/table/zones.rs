@@ -1,5 +1,7 @@
 //! Groups the active members by their tags `region` and `zone`.
 //!
+//! Gossip passes updates along *rings*: sorted lists in which the first item follows the last.
+//!
 //! The zones form a ring, on which those of one region are adjacent. The members of each zone form a ring
 //! of their own. Members without either tag count as one more zone, and those with only a `region` as
 //! one zone of that region.
@@ -131,6 +133,7 @@ impl Zones {
 #[derive(Clone, Copy)]
 pub struct ZoneRings<'a> {
     zones: &'a [(ZoneKey, Vec<NameHash>)],
+    /// The position of this node's zone in `zones`.
     own: usize,
     /// The position of this node in its zone.
     pub rank: usize,
@@ -142,7 +145,8 @@ impl<'a> ZoneRings<'a> {
         self.zones[self.own].1.len() - 1
     }
 
-    /// The member of its zone that follows this node after `skipped` others.
+    /// The member of its zone that follows this node after `skipped` others. The count wraps around and never lands on
+    /// this node. `None` if the node is alone in its zone.
     pub fn neighbour(self, skipped: usize) -> Option<NameHash> {
         let members = &self.zones[self.own].1;
         Some(members[(self.rank + 1 + skipped.checked_rem(self.neighbours())?) % members.len()])
@@ -159,10 +163,12 @@ impl<'a> ZoneRings<'a> {
             .zones
             .binary_search_by_key(&Place::of(record).zone, |&(key, _)| key)
             .ok()?;
+        // This is the distance around the ring, less one. The node's own zone has the distance 0.
         ((index + self.zones.len() - self.own) % self.zones.len()).checked_sub(1)
     }
 
-    /// The members of the zone that follows this node's after `skipped` others.
+    /// The members of the zone that follows this node's after `skipped` others. The count wraps around and never lands
+    /// on this node's zone.
     pub fn other_zone(self, skipped: usize) -> &'a [NameHash] {
         &self.zones[(self.own + 1 + skipped % self.other_zones()) % self.zones.len()].1
     }

@@ -32,7 +32,8 @@ impl Node {
 
 #[doc(hidden)]
 impl Node {
-    /// The members that have not left, and the cached former members that the table no longer has.
+    /// The members that have not left, and the cached former members that the table no longer has. All are marked as
+    /// `stored`, because the next run knows them only from storage until it hears of them.
     fn members_to_save(&self, now: Instant) -> Vec<Remembered> {
         let others = self
             .members(now)
@@ -44,9 +45,10 @@ impl Node {
                 node_id: member.node_id,
                 generation: member.generation,
                 silence: match member.status {
-                    // A member counts as silent only if it is known to be down. A node that reaches nobody cannot tell,
-                    // and a member in maintenance stays suspect instead of being declared dead.
+                    // A member counts as silent only if it is known to be down. An isolated verdict does not show that,
+                    // because this node made it while it reached nobody.
                     Status::Dead if !member.isolated_verdict => now.since(member.since),
+                    // A member that is down for maintenance stays suspect instead of being declared dead.
                     Status::Suspect if member.maintenance_ends.is_some() => now.since(member.since),
                     _ => Duration::ZERO,
                 },

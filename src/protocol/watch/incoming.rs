@@ -1,6 +1,9 @@
 //! The [watches](super) that other members hold on this node: idle TCP connections that close when it exits.
 //!
-//! An empty answer, `cx.answer(stream, &[])`, closes a stream.
+//! The handshake has three messages. The watcher sends a `Ping` with a nonce. This node answers with an `Ack` that
+//! echoes it and adds a nonce of its own, the *challenge*. The watcher echoes that in a `News` message.
+//!
+//! `cx.answer` sends its messages and closes the stream, so an empty answer only closes it.
 
 use rand::Rng;
 
@@ -48,6 +51,7 @@ impl IncomingWatches {
     /// that this node has no support for watches, and never retry.
     fn accept(&mut self, cx: &mut Context, stream: StreamId, ping: &Ping, hello: WatchHandshake) {
         let member = ping.sender.member;
+        // Both ends must be the current processes, not earlier runs under the same names.
         let is_for_us =
             cx.target(cx.local.hash) == Some(ping.target) && hello.node_id == cx.local.node_id;
         let is_member = cx.table.is_active(member) && cx.is_current(&ping.sender);

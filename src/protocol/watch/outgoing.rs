@@ -1,5 +1,10 @@
 //! The [watches](super) that this node holds: idle TCP connections to its successors on the ring of name hashes.
 //!
+//! The kernel closes a process's sockets when it exits, so a watch that is closed (FIN) and then refused shows an exit.
+//!
+//! The handshake has three messages. This node sends a `Ping` with a nonce. The member answers with an `Ack` that
+//! echoes it and adds a nonce of its own, which this node echoes in a `News` message. An unused nonce or echo is 0.
+//!
 //! A watch without a connection reconnects after an exponential backoff. Two situations cannot wait for that, and
 //! first get a few [`QuickRetries`]: a new watch, and one that its member has just closed.
 
@@ -142,7 +147,8 @@ impl OutgoingWatches {
             .map(Watch::member)
     }
 
-    /// The time since which no watch is established, if the last one was closed as by an exit.
+    /// The time since which no watch is established, if the last one was closed as by an exit. It tells a node whose
+    /// peers are all silent that they have exited, and are not just out of reach.
     pub fn all_closed_at(&self) -> Option<Instant> {
         let (_, at) = self.closed?;
         self.established().next().is_none().then_some(at)
@@ -159,7 +165,8 @@ impl OutgoingWatches {
         self.watches.iter().any(|watch| watch.uses(exchange))
     }
 
-    /// Handles the answer to a handshake. If it is valid, returns when the request was sent.
+    /// Handles the answer to a handshake. If it is valid and the watched process is still a member, returns when the
+    /// request was sent: the member was alive after that time.
     pub fn on_ack(&mut self, cx: &mut Context, exchange: ExchangeId, ack: &Ack) -> Option<Instant> {
         let watch = self.watches.iter_mut().find(|watch| watch.uses(exchange))?;
         let subject = watch.subject;
@@ -245,6 +252,8 @@ impl OutgoingWatches {
         if watch.connection.is_none() && watch.subject.is_current(cx) {
             watch.connect(cx);
         } else {
+            // Either the handshake is overdue, or the process is no longer a member and `follow_ring` will remove its
+            // watch.
             watch.close(cx);
             watch.retry_later(cx);
         }
@@ -346,6 +355,7 @@ impl Watch {
             return WatchSignal::Lost;
         }
 
+        // The member may have exited. Connect again at once, because a refusal would confirm that.
         self.next_exit_check = cx.now + self.next_backoff(cx);
         self.quick_retries = QuickRetries::CheckingExit(EXIT_CHECK_DELAYS);
         self.connect(cx);
@@ -381,6 +391,7 @@ impl Watch {
 
     /// Draws a delay of one to two times the backoff, and doubles the backoff.
     fn next_backoff(&mut self, cx: &mut Context) -> Duration {
+        // The cap is half the maximum, because the random factor can double the delay.
         let backoff = doubled(BACKOFF_MIN, self.backoffs, BACKOFF_MAX / 2);
         self.backoffs = self.backoffs.saturating_add(1);
         backoff.mul_f64(cx.rngs.watches.random_range(1.0..2.0))

@@ -1,7 +1,7 @@
 //! Finds damage when the database is opened, and repairs it if the structure is intact.
 //!
-//! An index is rebuilt, and a row with a wrong [checksum](checksums) is deleted. Any other damage is an error, for which
-//! the caller moves the whole database aside. The checks take about three seconds for a million events.
+//! An index is rebuilt, and a row with a wrong [checksum](checksums) is deleted. Any other damage is an error, for
+//! which the caller moves the whole database aside. The checks take about three seconds for a million events.
 
 use std::fs;
 use std::path::Path;
@@ -27,7 +27,8 @@ pub(super) fn check(connection: &Connection) -> rusqlite::Result<()> {
 
 /// Repairs the database at `path`, whose [`check`] has failed, and records any loss for the operator.
 pub(super) fn repair(connection: &mut Connection, path: &Path) -> rusqlite::Result<()> {
-    // Unlike the full check, this one does not compare the indexes with their tables.
+    // Unlike the full check, this one does not compare the indexes with their tables. If it fails too, the structure
+    // is damaged beyond repair.
     run_pragma(connection, "quick_check")?;
 
     let transaction = connection.transaction()?;
@@ -43,7 +44,8 @@ pub(super) fn repair(connection: &mut Connection, path: &Path) -> rusqlite::Resu
     let rows = checksums::count_damaged(&transaction)?;
     if rows > 0 {
         checksums::delete_damaged(&transaction)?;
-        // The record precedes the commit, so that a crash cannot hide the loss.
+        // The loss is recorded in a file whose name contains `-row`. That precedes the commit, so that a crash cannot
+        // hide the loss.
         files::record_damage(path, "-row")
             .map_err(|error| failure(SQLITE_IOERR, error.to_string()))?;
         // The watermark file repeats the id of the newest entry. If that entry was just deleted, the file would report

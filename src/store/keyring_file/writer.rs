@@ -1,4 +1,7 @@
 //! Saves the keyring file and retries failed writes.
+//!
+//! The protocol saves a changed keyring with `write`, and must not stall on a slow disk, or peers would suspect the
+//! node. The store's writer thread calls `settle` regularly, which saves whatever `write` has left unsaved.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::sync_channel;
@@ -49,7 +52,8 @@ impl KeyringWriter {
         let writer = Arc::clone(self);
         let (done, outcome) = sync_channel(1);
         let write = move || {
-            let outcome = writer.settle(true);
+            let is_urgent = true;
+            let outcome = writer.settle(is_urgent);
             writer.is_writing.store(false, Ordering::Release);
             // The caller may have stopped waiting.
             let _ = done.send(outcome.unwrap_or(Ok(())));
@@ -75,8 +79,8 @@ impl KeyringWriter {
         drop(locked(&self.file));
     }
 
-    /// Writes any unsaved keyring. Unless the write `is_urgent`, it waits for the retry time, and the result is `None`
-    /// until then.
+    /// Writes any unsaved keyring. Before the retry time, this does nothing and returns `None`, unless the write
+    /// `is_urgent`.
     pub(crate) fn settle(&self, is_urgent: bool) -> Option<io::Result<()>> {
         let file = locked(&self.file);
         if locked(&self.unsaved).is_none() {

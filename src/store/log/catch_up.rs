@@ -59,6 +59,7 @@ impl SqliteStore {
     /// Keeps a restart from extending the retention of events that have already expired.
     pub(crate) fn drop_expired(&self, restored: &mut Restored) {
         let cutoff = self.retention_cutoff();
+        // `stored_at` has the time of each restored event, in the same order.
         let mut stored_at = self.stored_at.iter();
         restored
             .user_events

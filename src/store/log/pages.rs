@@ -1,4 +1,7 @@
 //! Reads the event log for API clients, including the entries that only the database holds.
+//!
+//! `log` is the part of the log that is in memory, from which old entries are *evicted*. Its *head* is the newest id.
+//! A reader's *cursor*, `after`, is the id after which it wants to continue.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -75,7 +78,9 @@ impl SqliteStore {
     ) -> Result<Page, Unreadable> {
         let mut page = self.read_across_gaps(log, after, limit).await?;
         if page.reset == Some(Reset::Gap) {
+            // The gap reaches from the cursor to the first entry of the page, or to the end of an empty page.
             let missing = after + 1..page.entries.first().map_or(page.next + 1, |first| first.id);
+            // Memory and the database each record the runs of ids that they have trimmed. One must cover the whole gap.
             let trimmed = log.was_trimmed(&missing) || {
                 let last = missing.end - 1;
                 let run = self.ask(move |connection| routine_rows::trimmed_run(connection, last));
@@ -115,7 +120,7 @@ impl SqliteStore {
         Ok(Page::new(entries.into_iter(), after, limit, head))
     }
 
-    /// The ids for which the database may have entries that `log` lacks.
+    /// The ids for which the database may have entries that `log` lacks. The range is empty if the database has none.
     fn evicted_ids(&self, log: &EventLog) -> Range<u64> {
         let oldest = self.shared.progress().oldest;
         oldest.unwrap_or(u64::MAX)..log.complete_from()
@@ -139,7 +144,8 @@ impl SqliteStore {
         }
     }
 
-    /// Returns the entries and, if they filled the page, the id of the last one.
+    /// Reads the stored entries with the ids `first..=last`. If they filled the page, also returns the id of the last
+    /// one that was read.
     async fn read_entries(
         &self,
         first: u64,
@@ -162,6 +168,7 @@ impl SqliteStore {
                 |entry, bytes, _| {
                     read_upto = (!budget.spend(bytes)).then_some(entry.id);
                     entries.push(Arc::new(entry));
+                    // The scan continues while the page has room.
                     read_upto.is_none()
                 },
             )?;
@@ -188,6 +195,7 @@ impl SqliteStore {
     /// Adds a note to the agent's history. The writer saves it later.
     pub(crate) fn add_note(&self, note: Note) {
         let mut notes = locked(&self.shared.notes);
+        // `push` gives the note the number `last`.
         notes.last += 1;
         notes.push(note);
         self.wake_writer();

@@ -1,10 +1,11 @@
-//! Chooses the generation for a new run: the Unix time in seconds, or the previous one plus one.
+//! Chooses the *generation*, the number by which peers tell a new run of this node from its earlier ones. It is the
+//! Unix time in seconds, or the previous generation plus one if that is higher.
 //!
-//! One start with a clock that is days ahead would then keep the host out of its cluster. A run therefore *goes back*
-//! below the previous generation if members would refuse that one as too far ahead, and none has *accepted* it by
-//! admitting or probing the node. The run stays above every accepted generation, and above every one that numbers a
-//! stored event, so it first [renumbers](super::renumbering) its own events. A run on a full disk never goes back, and
-//! its mark counts as accepted.
+//! Members refuse a generation that is over a day ahead of their clocks. Under that rule alone, one start with a clock
+//! that is a week ahead would keep the host out of its cluster for days after the clock is corrected. A run therefore
+//! *goes back* below the previous generation if members would refuse that one, and none has *accepted* it by admitting
+//! or probing the node. The run stays above every accepted generation, and above every one that numbers a stored
+//! event, so it first [renumbers](super::renumbering) its own events.
 //!
 //! The agent can crash after a member has accepted its generation, but before it has recorded that. If the next run
 //! then goes back, the members make it raise its generation, as they do for a host that has lost its data.
@@ -12,7 +13,8 @@
 //! A generation that the database cannot take is recorded in a *mark*, the name `generation-NUMBER` in the data
 //! directory. A mark is a hard link to the lock file, so it needs no free block, and on most filesystems no inode.
 //! The directory may have no room for another name, which on XFS happens with about eight files. The mark then
-//! overwrites the lock file's contents, whose block an earlier run has allocated.
+//! overwrites the lock file's contents, whose block an earlier run has allocated. A run that has to use a mark never
+//! goes back, and a marked generation counts as accepted.
 //!
 //! A clock that is behind does not prevent a join. If a generation that must be kept is over a year ahead, the agent
 //! does not start, unless its clock has not been set yet.
@@ -40,7 +42,8 @@ pub(super) fn is_refused(last: u64, now: u64) -> bool {
 /// Returns the generation that a run at Unix time `now` must exceed: `previous`, or else `floor` if the run goes back.
 /// `floor` is the highest generation that was accepted or numbers a stored event.
 pub(super) fn to_exceed(previous: u64, floor: u64, now: u64) -> u64 {
-    // If even the floor is ahead, the clock is behind.
+    // The clock itself is wrong if it shows a time before this release, or if even the floor seems too far ahead.
+    // `previous` may then be right, and is kept.
     let is_clock_plausible = now >= RELEASE_UNIX_SECONDS && !is_refused(floor, now);
     if is_clock_plausible && is_refused(previous, now) {
         floor
@@ -55,7 +58,7 @@ pub(super) fn to_exceed(previous: u64, floor: u64, now: u64) -> u64 {
 /// Fails if `last` is implausibly far ahead of the clock.
 pub(crate) fn next_generation(last: u64, now: u64, path: &Path) -> Result<u64, StoreError> {
     let latest = if now < RELEASE_UNIX_SECONDS {
-        // The clock has not been set, so only absurd values can be recognised.
+        // The clock has not been set, so only absurd values can be recognised: those after the year 2106.
         u32::MAX.into()
     } else {
         now.saturating_add(GENERATION_LEAD_SECONDS_MAX)
@@ -95,7 +98,8 @@ pub(crate) fn remove_marks(dir: &Path, last: u64) {
         }
     }
 
-    // Clear a mark in the lock file too. Writing to a new lock file allocates the block that a later mark may need.
+    // Clear a mark in the lock file too, where 0 stands for none. A new lock file is empty, and writing the 0 allocates
+    // the block that a later mark may need.
     if read_lock_file(dir).is_none_or(|marked| (1..=last).contains(&marked)) {
         let _ = write_lock_file(dir, 0);
     }

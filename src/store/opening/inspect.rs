@@ -24,6 +24,7 @@ impl SqliteStore {
         let nearest = dir
             .ancestors()
             .find(|ancestor| ancestor.symlink_metadata().is_ok());
+        // The final `.` makes the check fail if that ancestor is not a directory.
         let nearest = nearest.unwrap_or(Path::new(".")).join(".");
         for path in [&lock, &database].into_iter().filter(|path| path.exists()) {
             access(path, Access::WRITE_OK).map_err(|error| StoreError::Access {
@@ -45,10 +46,10 @@ impl SqliteStore {
 
     /// Whether the database in `dir` can be read, and lists no other member.
     pub(crate) fn knows_no_member(dir: &Path) -> bool {
-        let _turn = wal::delay_recovery();
+        let _recovery_guard = wal::delay_recovery();
         let members = connect(&dir.join(database::FILE)).and_then(|connection| {
-            let (.., seen) = rows::read_node(&connection)?;
-            rows::read_members(&connection, seen)
+            let (.., last_write) = rows::read_node(&connection)?;
+            rows::read_members(&connection, last_write)
         });
         members.is_ok_and(|members| members.is_empty())
     }
@@ -61,25 +62,27 @@ impl SqliteStore {
         now_unix_seconds: u64,
     ) -> Result<(), StoreError> {
         let path = dir.join(database::FILE);
-        let _turn = wal::delay_recovery();
+        let _recovery_guard = wal::delay_recovery();
         let Ok(connection) = connect(&path) else {
             return Ok(());
         };
         let pragma = |name| connection.pragma_query_value(None, name, |row| row.get::<_, u32>(0));
+        // An empty file has no application id either, but belongs to no other program.
         if pragma("page_count").is_ok_and(|pages| pages > 0)
             && pragma("application_id").is_ok_and(|id| id != APPLICATION_ID)
         {
             return Err(StoreError::Foreign { path });
         }
         check_schema(&path, pragma("user_version").unwrap_or(0))?;
-        let Ok((identity, _, seen)) = rows::read_node(&connection) else {
+        let Ok((identity, _, last_write)) = rows::read_node(&connection) else {
             return Ok(());
         };
         check_cluster(&identity.cluster, cluster, &path, || {
-            rows::read_members(&connection, seen).is_ok_and(|members| !members.is_empty())
-                || event_rows::has_recent(&connection, seen)
+            rows::read_members(&connection, last_write).is_ok_and(|members| !members.is_empty())
+                || event_rows::has_recent(&connection, last_write)
         })?;
-        // Only an accepted generation can prevent a start. One that no member has accepted is replaced by a lower one.
+        // A stored generation (the run's number) that is far ahead of the clock prevents a start, but only if a member
+        // has accepted it. Otherwise the run takes a lower one.
         let accepted = identity.bounds.accepted.unwrap_or(identity.generation);
         next_generation(accepted, now_unix_seconds, &path).map(drop)
     }

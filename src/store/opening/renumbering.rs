@@ -1,5 +1,8 @@
-//! Moves the events that a node has published under a fast clock to lower generations, so that its next run
-//! can take a [generation](super::generation) that members accept.
+//! Moves the events that a node has published under a fast clock to lower generations.
+//!
+//! A [generation](super::generation) numbers a run of a node by its start time, and members refuse one that is over a
+//! day ahead. Once the clock is corrected, the next run has to *go back* to a lower generation. It must stay above the
+//! generations of all stored events, however, so its own events move first.
 //!
 //! No member has accepted the old generations, so none has their events. Each event keeps its sequence number, its log
 //! id and its place in the order. Its uid, the cluster-wide id that clients see, changes unless it has an idempotency
@@ -16,8 +19,8 @@ use crate::store::database::{self, Found};
 use crate::store::tables::columns::has_table;
 
 /// Renumbers the events of `local`, if nothing else keeps a run at Unix time `now` from taking a lower generation.
-/// `marked` is the highest generation that is recorded outside the database. The result is consistent even if that run
-/// never begins.
+/// `marked` is the highest generation that is recorded outside the database, as on a full disk. The result is
+/// consistent even if that run never begins.
 pub(super) fn lower_own_events(
     mut found: Found,
     local: &NodeName,
@@ -38,6 +41,7 @@ pub(super) fn lower_own_events(
             floor = floor.max(generation);
         }
     }
+    // `to_exceed` returns `floor` if the run goes back, and otherwise `previous`.
     let can_go_back = to_exceed(previous, floor, now) != previous;
     if ahead.is_empty() || !can_go_back {
         return Ok(found);

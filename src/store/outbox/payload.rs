@@ -17,6 +17,7 @@ pub(crate) struct Payload<'a> {
     event: api::Event,
     /// The name of the node that delivers the event.
     reporter: &'a str,
+    /// The reporter's id, which is only an input to the idempotency key.
     #[serde(skip)]
     node_id: NodeId,
     /// For a member or health event, that member's tags if they are known.
@@ -48,6 +49,7 @@ impl<'a> Payload<'a> {
             event: api::Event::new(entry),
             reporter: snapshot.local.as_str(),
             node_id: snapshot.node.node_id,
+            // `unescape` gives the tags as their owner set them, without the entries that rumord adds for itself.
             tags: tags.map(|tags| unescape(tags).collect()),
         }
     }
