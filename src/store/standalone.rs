@@ -1,4 +1,7 @@
-//! Operations that only the standalone agent needs.
+//! Operations on the store that only the standalone agent needs, and not a program that embeds the library.
+//!
+//! A *call* is the delivery of one event to a *target*, a handler or webhook. Calls wait in the *outbox*. A `job` runs
+//! in one of the writer thread's transactions, and its result arrives after the commit.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -58,7 +61,8 @@ impl SqliteStore {
         answer
     }
 
-    /// Stores the `records` of sent problems, and queues the `calls`, each given as its target and body.
+    /// Stores the `records` of the problems for which alerts were sent. The same transaction queues the new alerts,
+    /// `calls`, each given as its target and body.
     pub(crate) fn save_alerts(
         &self,
         records: String,
@@ -66,6 +70,7 @@ impl SqliteStore {
     ) -> oneshot::Receiver<()> {
         let shared = Arc::clone(&self.shared);
         self.job(move |transaction, _| {
+            // The tasks that deliver calls may be woken first, because they read through the writer, after this job.
             shared.wake_callers();
             ordered_rows::enqueue_unlogged(transaction, &calls, SystemTime::now())?;
             alert_row::write(transaction, &records)

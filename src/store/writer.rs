@@ -4,6 +4,16 @@
 //! accumulates meanwhile. A user event is logged and broadcast only after its commit. *Routine* entries
 //! (`member-updated` and `service-health`) do not wake the writer: they join the next transaction, or are saved
 //! periodically.
+//!
+//! A transaction holds up to three kinds of work:
+//!
+//! - Entries that the node has already added to its in-memory log, such as member events.
+//! - *Arrivals*: user events received from other members, and notices that some were lost.
+//! - *Tasks* from local callers, such as publishing an event or claiming an idempotency key. The watchdog holds each
+//!   caller under a *ticket*, so that it can refuse the caller if the disk hangs.
+//!
+//! A *delivery*, or call, is an entry that is queued for a *target*, a handler or webhook. A *generation* numbers a run
+//! of a node.
 
 mod batch;
 mod disk;
@@ -59,7 +69,7 @@ const TICK: Duration = Duration::from_secs(1);
 const FLUSH_PERIOD: Duration = Duration::from_secs(9);
 /// How often expired keys and deliveries are deleted.
 const SWEEP_PERIOD: Duration = Duration::from_secs(10);
-/// Smaller changes of the wall clock are attributed to slewing.
+/// The smallest change of the wall clock that counts as setting it back. Smaller ones are attributed to slewing.
 const STEP_MIN_MS: i64 = 1000;
 
 /// The results of a transaction's tasks, and the callers that still wait for them.
@@ -94,7 +104,7 @@ pub(super) struct Writer {
     open_files: OpenFiles,
     /// The file that reveals lost commits at the next start.
     log_mark: Option<LogMark>,
-    /// The directory lock, if the original lock file was deleted.
+    /// Keeps the data directory locked, if the original lock file was deleted.
     replacement_lock: Option<File>,
     identity: Identity,
     /// The log and member table to persist. `None` until a node runs on the store.
@@ -102,13 +112,13 @@ pub(super) struct Writer {
     written: Written,
     /// For each origin and generation, the sequence number up to which user events are stored or given up.
     marks: Marks,
-    /// The stored idempotency keys.
+    /// The number and size of the stored idempotency keys.
     count: KeyCount,
     /// Whether a write has failed since the keys were counted. It may have been committed after all.
     is_count_in_doubt: bool,
     /// Whether marks or event keys may have been added since their limits were enforced.
     has_new_marks: bool,
-    /// Whether the log's index has a further batch to catch up on.
+    /// Whether the log's search index (`span_rows`) has a further batch to catch up on.
     is_index_behind: bool,
     /// The last token issued to a request that claimed an idempotency key.
     last_token: u64,
@@ -120,6 +130,7 @@ pub(super) struct Writer {
     shared: Arc<Shared>,
     /// Failures in a row.
     failing: u32,
+    /// The end of the backoff after a failure.
     retry_at: Instant,
     flush_at: Instant,
     sweep_at: Instant,
@@ -211,6 +222,7 @@ impl Writer {
     fn run(mut self, requests: Receiver<Request>) {
         loop {
             let mut inbox = Inbox::default();
+            // Start with the follow-ups of the last transaction, such as retries whose key it has released.
             for (task, waiting) in self.parking.ready() {
                 inbox
                     .tasks
@@ -235,7 +247,9 @@ impl Writer {
                 // Failures are recorded and retried.
                 let _ = self.attempt(|writer| Ok(writer.save()?));
             }
-            self.shared.settle_ring(false);
+            // Retry a failed write of the keyring file, if that is due.
+            let is_urgent = false;
+            self.shared.settle_ring(is_urgent);
         }
     }
 
@@ -243,8 +257,8 @@ impl Writer {
     fn save_last_batch(&mut self) {
         let mark = self.shared.progress().shutdown_mark;
         if let (Some(mark), Some(connection)) = (mark, &self.connection) {
-            // A start that fails before its node runs is no crash. If this write fails too, the
-            // next start reports one.
+            // No node has run, so this start has failed. Put back the record of the last clean shutdown, which opening
+            // the store has cleared. If this write fails too, the next start reports a crash.
             let _ = rows::restore_shutdown_mark(connection, mark);
         }
         if let Some(kept) = self.kept.clone()
@@ -256,11 +270,13 @@ impl Writer {
         }
     }
 
+    /// Handles a request other than a task. Breaks once the store is closed.
     fn control(&mut self, request: Option<Request>) -> std::ops::ControlFlow<()> {
         match request {
             Some(Request::Follow { kept, written }) => {
                 self.shared.progress().shutdown_mark = None;
                 self.written.event = written;
+                // The deliveries of these entries were queued when they were stored.
                 self.shared.note_told(written);
                 // Park the deliveries of removed handlers immediately.
                 self.sweep_at = Instant::now();
@@ -273,7 +289,7 @@ impl Writer {
                 done,
             }) => {
                 self.identity.generation = self.identity.generation.max(generation);
-                // `None` means that the run's own generation counts as accepted.
+                // `None` means that peers may have accepted this very generation, so later runs must exceed it.
                 self.identity.bounds.accepted = None;
                 let saved =
                     self.attempt(|writer| Ok(writer.save_identity(renumbering.as_deref())?));
@@ -285,7 +301,8 @@ impl Writer {
             }
             Some(Request::Read(read)) => self.read(read),
             Some(Request::FlushKeyring { saved }) => {
-                if self.shared.settle_ring(true) {
+                let is_urgent = true;
+                if self.shared.settle_ring(is_urgent) {
                     let _ = saved.send(());
                 }
             }
@@ -304,6 +321,7 @@ impl Writer {
         Instant::now() >= self.retry_at && self.shared.has_arrivals()
     }
 
+    /// How long to wait for a request before doing periodic work.
     fn pause(&self) -> Duration {
         match self.failing {
             0 if self.is_index_behind => Duration::ZERO,
@@ -399,12 +417,13 @@ impl Writer {
             .committed(committing - began, committing.elapsed());
 
         let callers = self.shared.watchdog.release(tickets);
-        let mut needed = callers
+        let mut undoable_callers = callers
             .iter()
             .zip(undoable)
             .filter(|&(_, can_be_undone)| can_be_undone);
-        if needed.any(|(caller, _)| caller.is_none()) {
-            // The commit took so long that the watchdog has told a caller that it failed. The next write undoes it.
+        if undoable_callers.any(|(caller, _)| caller.is_none()) {
+            // The commit took so long that the watchdog has told a caller that it failed. `doubt` stays set, so that
+            // the next write deletes the rows and makes that true.
             return Err(WriteError::Overdue);
         }
 
@@ -445,6 +464,7 @@ impl Writer {
                 let _ = reply.send(result);
             }
             (TaskResult::Outcome(Outcome::Running), Waiting::Begin(keyed, lease, reply)) => {
+                // Another request holds the key, so this retry waits for its result.
                 self.parking.park(keyed, lease, reply);
             }
             (TaskResult::Outcome(Outcome::Begun(token)), Waiting::Begin(keyed, _, reply)) => {
@@ -467,14 +487,18 @@ impl Writer {
                     let _ = reply.send(done);
                 }
             }
+            // Nobody waits for this result.
             _ => {}
         }
     }
 
+    /// Saves the node's new generation. A `renumbering` also moves its latest events to an unused generation, because
+    /// their sequence numbers may have been used before.
     fn save_identity(&mut self, renumbering: Option<&Renumbering>) -> rusqlite::Result<()> {
         let Some(connection) = &mut self.connection else {
             return Ok(());
         };
+        // `last` is the new identity of the last event that is moved. There may be none.
         let renumbered = renumbering.and_then(|renumbering| {
             let sequence = self.marks.upto(&renumbering.first);
             let last = renumbering.apply(&EventRef {
@@ -532,8 +556,8 @@ impl Writer {
     fn save_events(&mut self, kept: &Kept) -> rusqlite::Result<()> {
         // After an overdue write, only a timely commit shows that the disk has recovered.
         let is_trial = self.shared.watchdog.is_failing();
-        let nothing = kept.events.head() == self.written.event && self.doubt.is_none() && !is_trial;
-        if nothing && self.written.marks {
+        let is_up_to_date = kept.events.head() == self.written.event && self.doubt.is_none() && !is_trial;
+        if is_up_to_date && self.written.marks {
             return Ok(());
         }
         let Some(connection) = self.connection.as_mut() else {
@@ -551,6 +575,7 @@ impl Writer {
             }
         }
         if is_trial {
+            // This makes sure that the commit has something to write.
             rows::note_time(&transaction, self.shared.clock, None)?;
         }
         transaction.commit()?;
@@ -582,6 +607,7 @@ impl Writer {
         let retention = *self.shared.retention();
         self.pruner
             .prune(connection, retention, &kept.events, self.shared.clock.now())?;
+        // Only with a size limit does the database hold more than the in-memory log, so that readers search it.
         if retention.bytes.is_some() {
             let oldest = event_rows::oldest_id(connection)?.unwrap_or(self.written.event + 1);
             self.shared.progress().oldest = Some(oldest);
@@ -628,6 +654,7 @@ impl Writer {
         transaction.commit()?;
 
         self.has_new_marks = false;
+        // The count includes any keys of a failed commit, which have yet to be deleted.
         self.is_count_in_doubt = self.doubt.is_some();
         self.shared.progress().failing_calls = failing;
         (self.count, self.lag_ms) = (count, lag_ms);

@@ -1,6 +1,6 @@
 //! Serf's event filters, such as `member-join` or `user:deploy`.
 
-/// Marks a Serf filter in [`Filter::kinds`](super::Filter::kinds).
+/// Tells a Serf filter from rumord's own event kinds in a handler's [`Filter::kinds`](super::Filter::kinds).
 const PREFIX: &str = "serf:";
 const ANY: &str = "*";
 const EVENTS: [&str; 8] = [
@@ -47,6 +47,7 @@ impl<'a> SerfFilter<'a> {
 
     /// Names are case-sensitive, as in Serf.
     pub(crate) fn matches(self, event: &str, name: &str) -> bool {
+        // `*` selects only the events that Serf has, and not rumord's other kinds.
         let is_selected = self.event == event || self.event == ANY && EVENTS.contains(&event);
         is_selected && (self.name.is_empty() || self.name == name)
     }

@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-/// The device and inode numbers of the files that a connection has open.
+/// The device and inode numbers of the files that a connection has open: the main file, the WAL and the WAL index.
 ///
 /// SQLite keeps committing to a deleted file without any error, so the writer compares these with
 /// the data directory before each transaction.
@@ -45,8 +45,8 @@ impl OpenFiles {
     }
 }
 
-/// Renames a damaged database and its WAL, and returns the new path. The database goes first, because it would look
-/// intact without its WAL.
+/// Renames the files of a damaged database, and returns the new path. The main file goes first: if an interruption
+/// left it behind without its WAL, it would look intact.
 pub(crate) fn move_aside(path: &Path) -> io::Result<PathBuf> {
     let moved = unused_name(path, "damaged");
     for (from, to) in all(path).into_iter().zip(all(&moved)) {

@@ -27,6 +27,7 @@ use self::frames::{first_unreadable, has_frames, last_frames};
 use super::page_cache::{evict, read_from_disk, read_through};
 use crate::util::mutex::locked;
 
+/// How much of the log `rewrite` handles at a time.
 const CHUNK_BYTES: usize = 64 * 1024;
 /// The length at which a log is checkpointed. This is SQLite's default.
 const CHECKPOINT_FRAMES: u64 = 1000;
@@ -43,7 +44,8 @@ pub(crate) fn disable_automatic_checkpoints(connection: &Connection) -> rusqlite
 pub(crate) fn checkpoint_if_due(connection: &Connection, database: &Path) -> rusqlite::Result<()> {
     let is_due = match log_of(database).and_then(|log| has_frames(&log, CHECKPOINT_FRAMES)) {
         Ok(is_due) => is_due,
-        // An unreadable log must not grow without limit, and an early checkpoint does no harm.
+        // The end of the file means that the log is still short. After any other error its length is unknown. It must
+        // not grow without limit, and an early checkpoint does no harm.
         Err(error) => error.kind() != io::ErrorKind::UnexpectedEof,
     };
     if !is_due {
@@ -80,8 +82,9 @@ pub(crate) enum Unreadable {
 /// resets the log's index, so that the next connection repeats any failed checkpoint from the log. The store must not
 /// be connected, because it would lose its locks.
 ///
-/// A log with unreadable blocks is truncated, but loses frames in use only if it `may_lose_frames`.
-/// Unreadable blocks in its unused part lose nothing, and are only logged unless the file's last block is among them.
+/// A log with unreadable blocks is truncated, and the result says which part was unreadable. If that is the last frames
+/// in use, they are cut off only if `may_lose_frames`, and the log is otherwise left as it is. If only unused blocks
+/// before the file's last one are unreadable, the result is `None`.
 pub(crate) fn prepare_recovery(database: &Path, may_lose_frames: bool) -> Option<Unreadable> {
     let log = log_of(database).ok().filter(|log| log.exists())?;
     let _turn = delay_recovery();
@@ -112,7 +115,8 @@ pub(crate) fn prepare_recovery(database: &Path, may_lose_frames: bool) -> Option
 /// Invalidates the log's index, and returns locks that keep other programs from writing or checkpointing.
 /// Fails without a change while one does.
 fn reset_index(database: &Path) -> io::Result<Vec<File>> {
-    // SQLite's writers lock the index exclusively, and a last connection that closes locks the database.
+    // Shared locks suffice, because they conflict with the exclusive ones that SQLite takes: a writer on the index, and
+    // the last connection on the database when it closes.
     let open_locked = |path: &Path| -> io::Result<File> {
         let file = File::options().read(true).write(true).open(path)?;
         fcntl_lock(&file, FlockOperation::NonBlockingLockShared)?;
@@ -139,7 +143,8 @@ fn truncate(log: &Path, may_lose_frames: bool) -> io::Result<Option<Unreadable>>
         Some(_) if !may_lose_frames => return Ok(Some(Unreadable::LastFrames)),
         Some(offset) => (offset, Some(Unreadable::LastFrames)),
         None => {
-            let end = first_unreadable(log, length.saturating_sub(1)..length);
+            let last_byte = length.saturating_sub(1)..length;
+            let end = first_unreadable(log, last_byte);
             (last.end, end.map(|_| Unreadable::UnusedEnd))
         }
     };
@@ -151,7 +156,7 @@ fn truncate(log: &Path, may_lose_frames: bool) -> io::Result<Option<Unreadable>>
     Ok(unreadable)
 }
 
-/// Writes the frames in use over themselves, and syncs them. Nobody else may write to it meanwhile.
+/// Writes the frames in use over themselves, and syncs them. Nobody else may write to the log meanwhile.
 pub(crate) fn rewrite(database: &Path) -> io::Result<()> {
     // SQLite holds no lock on the log which closing this descriptor could release.
     let path = log_of(database)?;

@@ -3,8 +3,9 @@
 //! A small file repeats the id of the database's owner and a count of its progress. It is written after a commit
 //! and never synced, so it can lag behind an intact database, but it is never ahead of one.
 //!
-//! A voter of the lock service commits nothing after an error, so it then *seals* the count by writing a second copy of
-//! it. A sealed count is exact, which lets the next start tell a failed append from a lost commit.
+//! A *voter*, a member that stores the state of the optional locks, commits nothing more after an error. It then
+//! *seals* the count by writing a second copy of it, which says that the count is exact and does not lag. If the next
+//! start finds the end of the WAL unreadable, it can thus tell whether that end held a commit or only a failed append.
 
 #![cfg_attr(not(feature = "locks"), allow(dead_code))]
 
@@ -27,6 +28,7 @@ impl Watermark {
             .map(Watermark)
     }
 
+    /// Whether the database of `owner`, whose own count is `commits`, has lost some.
     pub(crate) fn is_ahead_of(&self, owner: u64, commits: u64) -> bool {
         self.read()
             .is_some_and(|[id, count]| id == owner && count > commits)
@@ -47,16 +49,17 @@ impl Watermark {
         self.0.sync_all()
     }
 
-    /// Ignores errors, which only make the mark lag.
+    /// Records a commit. Errors are ignored, because they only make the count lag.
     pub(crate) fn advance(&self, owner: u64, commits: u64) {
         let _ = self.write([owner, commits, 0]);
     }
 
-    /// Ignores errors, because a missing seal is safe.
+    /// Records that the count is exact. Errors are ignored, because without a seal the next start assumes the worst.
     pub(crate) fn seal(&self, owner: u64, commits: u64) {
         let _ = self.write([owner, commits, commits]);
     }
 
+    /// Reads the first `N` words.
     fn read<const N: usize>(&self) -> Option<[u64; N]> {
         let mut words = [[0; 8]; N];
         self.0.read_exact_at(words.as_flattened_mut(), 0).ok()?;

@@ -1,9 +1,11 @@
 //! Keeps the deliveries of one *topic* in order: those of one event name, or about one member.
 //!
-//! The table `call_head` holds the *head*, the oldest pending delivery, of each topic and target (a handler or
-//! webhook). Only those are attempted, so a search never visits the backlog behind a retry. Triggers maintain the
-//! table, whichever statement adds, changes or deletes a delivery. A *parked* delivery awaits an operator, and holds up
-//! no others.
+//! A *delivery* is a row of the table `call`: an event that awaits sending to a *target*, a handler or webhook. It is
+//! either pending, or *parked* until an operator retries it. A parked delivery holds up no others.
+//!
+//! The table `call_head` holds the *head*, the oldest pending delivery, of each topic and target. Only heads are
+//! attempted, so a search never visits the backlog behind a retry. Triggers maintain the table, whichever statement
+//! adds, changes or deletes a delivery.
 
 use std::time::SystemTime;
 
@@ -15,7 +17,8 @@ use super::columns::{has_table, millis, time};
 use crate::store::outbox::NextCall;
 
 /// The topic is derived from the body, so the deliveries of earlier releases have one too. Entries
-/// about missed events have only an origin.
+/// about missed events have only an origin. A new delivery has the highest id, so it becomes the head only if its topic
+/// has none.
 const SCHEMA: &str = "
     alter table call add column topic text as (lower(iif(json_valid(body), coalesce(
         'member ' || (body ->> '$.member'),
@@ -64,9 +67,11 @@ fn create(transaction: &Transaction<'_>) -> rusqlite::Result<()> {
     ))
 }
 
-/// Computes the table from the deliveries. Each start does that, because its rows have no checksum.
+/// Computes the table from the deliveries. Each start does that, because damage to its rows would otherwise go
+/// unnoticed: they have no checksum.
 pub(crate) fn rebuild(transaction: &Transaction<'_>) -> rusqlite::Result<()> {
     create(transaction)?;
+    // SQLite takes `due_ms` from the row that has the `min(id)`.
     transaction.execute_batch(
         "delete from call_head;
          insert into call_head

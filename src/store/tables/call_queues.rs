@@ -1,4 +1,5 @@
-//! The sizes of the outbox's queues, so that nobody has to read a backlog to measure it.
+//! The sizes of the outbox's queues, so that nobody has to read a backlog to measure it. The *outbox* is the table
+//! `call`, in which each row is a *delivery*: an event that awaits sending to a handler or webhook.
 //!
 //! The table `call_queue` has a row for each target (a handler or webhook), state and kind of delivery. The state is
 //! pending, or *parked* if only an operator can retry it. The kind is [routine](crate::node::Logged::is_routine) or
@@ -38,17 +39,19 @@ fn create(transaction: &Transaction<'_>) -> rusqlite::Result<()> {
     ))
 }
 
-/// Computes the table from the deliveries. Each start does that, because its rows have no checksum.
+/// Computes the table from the deliveries. Each start does that, because damage to its rows would otherwise go
+/// unnoticed: they have no checksum.
 pub(crate) fn rebuild(transaction: &Transaction<'_>) -> rusqlite::Result<()> {
     create(transaction)?;
     transaction.execute_batch("delete from call_queue")?;
     transaction.execute_batch(&tally("call", 1, "from call"))
 }
 
-/// A statement that adds the delivery `row` to its queue, `sign` times.
+/// A statement that adds the delivery `row` to the totals of its queue, or subtracts it if `sign` is -1. In a trigger,
+/// `row` is `new` or `old`, and `from` is empty. Otherwise `from` is the clause that supplies the rows.
 fn tally(row: &str, sign: i8, from: &str) -> String {
     let is_routine = IS_ROUTINE.replace("body", &format!("{row}.body"));
-    // Without a `where`, SQLite would take the `on` for that of a join.
+    // Without `where true`, SQLite would parse the `on` of `on conflict` as that of a join.
     format!(
         "insert into call_queue
          select {row}.target, {row}.parked, {is_routine}, {sign},
@@ -103,7 +106,7 @@ pub(crate) struct FailingCalls {
     pub(crate) target: String,
 }
 
-/// The deliveries that have failed, grouped by whether they are parked.
+/// The deliveries that have failed, in up to two groups: all parked ones, then the pending ones that await a retry.
 pub(crate) fn failing(connection: &Connection) -> rusqlite::Result<Vec<FailingCalls>> {
     let mut statement = connection.prepare_cached(
         "select parked, sum(iif(parked, calls, attempted)), min(target) from call_queue

@@ -1,6 +1,7 @@
 //! Queries on the `call` table, the outbox of handler and webhook deliveries.
 //!
-//! A delivery is pending, or *parked* until an operator *redrives* (retries) it.
+//! A *delivery*, or call, is one entry of the event log that awaits sending to one *target*, a handler or webhook. It
+//! is pending, or *parked* until an operator *redrives* (retries) it.
 
 use std::time::SystemTime;
 
@@ -118,8 +119,10 @@ pub(crate) fn last_id(connection: &Connection) -> rusqlite::Result<u64> {
     connection.query_row(query, [], |row| unsigned(row, 0))
 }
 
-/// Records the result of an attempt. A further result of the same attempt is not counted again. An attempt that
-/// was running during a redrive counts as the first.
+/// Records the result of an attempt.
+///
+/// The new count of attempts is the lower of the stored count plus one and the attempt's own number. A repeated result
+/// of one attempt is thus not counted twice, and an attempt during which a redrive reset the count becomes the first.
 pub(crate) fn settle(
     transaction: &Transaction<'_>,
     id: u64,
@@ -175,6 +178,7 @@ fn view(row: &Row<'_>) -> rusqlite::Result<CallView> {
     Ok(CallView {
         id: row.get::<_, i64>(0)?.cast_unsigned(),
         target: row.get(1)?,
+        // As in `call`, a negative id means that there is no log entry.
         event: row.get::<_, i64>(2)?.max(0).cast_unsigned(),
         attempts: row.get(3)?,
         parked: row.get(4)?,
@@ -225,7 +229,8 @@ pub(crate) fn park_others(
     targets: &[Target],
 ) -> rusqlite::Result<usize> {
     let mut parked = 0;
-    for name in call_queues::targets(transaction, false)? {
+    let is_parked = false;
+    for name in call_queues::targets(transaction, is_parked)? {
         if targets.iter().all(|target| target.name != name) {
             parked += transaction.execute(
                 "update call set parked = 1, error = ?2 where target = ?1 and parked = 0",
@@ -243,13 +248,16 @@ pub(crate) fn park_others(
 /// user events.
 pub(crate) fn bound(transaction: &Transaction<'_>, targets: &[Target]) -> rusqlite::Result<usize> {
     transaction.execute(ORDER_INDEX, [])?;
+    // SQLite reports an empty path for a database in memory. There, only `QUEUE_LENGTH` applies.
     let in_memory = transaction.path() == Some("");
     let budget = if in_memory { 0 } else { QUEUE_BYTES };
     let mut dropped = 0;
     for Target { name, .. } in targets {
         for routine in [true, false] {
             let kinds = format!("{IS_ROUTINE} = {routine}");
-            if let Some(id) = overflow(transaction, name, false, routine, budget)? {
+
+            let is_parked = false;
+            if let Some(id) = overflow(transaction, name, is_parked, routine, budget)? {
                 let sql = format!(
                     "update call set parked = 1, error = ?3
                      where target = ?1 and parked = 0 and id <= ?2 and {kinds}"
@@ -257,7 +265,9 @@ pub(crate) fn bound(transaction: &Transaction<'_>, targets: &[Target]) -> rusqli
                 let parked = transaction.execute(&sql, params![name, id, OVERFLOW])?;
                 tracing::warn!(name, parked, "parked the oldest deliveries of a full queue");
             }
-            if let Some(id) = overflow(transaction, name, true, routine, budget)? {
+
+            let is_parked = true;
+            if let Some(id) = overflow(transaction, name, is_parked, routine, budget)? {
                 let sql = format!(
                     "delete from call where target = ?1 and parked = 1 and id <= ?2 and {kinds}"
                 );
@@ -296,7 +306,7 @@ fn overflow(
     Ok(last)
 }
 
-/// Parks orphaned deliveries and enforces the limits. Returns the pending and parked counts.
+/// Parks the deliveries of removed targets and enforces the limits. Returns the pending and parked counts.
 pub(crate) fn sweep(
     transaction: &Transaction<'_>,
     targets: &[Target],

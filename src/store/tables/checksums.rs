@@ -1,9 +1,12 @@
 //! Gives rows a checksum, because SQLite notices damage only to the structure of a database.
 //!
 //! Triggers maintain the column `checksum`, so no other statement mentions it. A null means that the row is unchecked.
-//! Each stored table has a trigger that clears the checksum of a changed row, whichever program changes it. Only the
-//! store's own connection has the temporary triggers that set it. An edit with `sqlite3` therefore does not count as
-//! damage, and neither do the rows of an older release.
+//! There are two kinds of trigger:
+//!
+//! - Permanent ones, stored in the database, clear the checksum of a changed row, whichever program changes it.
+//! - Temporary ones, which only rumord's own connection has, set it.
+//!
+//! An edit with `sqlite3` therefore does not count as damage, and neither do the rows of an older release.
 
 use rusqlite::functions::{Context, FunctionFlags};
 use rusqlite::types::ValueRef;
@@ -53,9 +56,10 @@ pub(crate) fn maintain(connection: &Connection) -> rusqlite::Result<()> {
         let columns = covered_columns(connection, table)?;
         let is_new_row = new_row_condition(connection, table)?;
         let set = format!("update {table} set checksum = crc({columns}) where {is_new_row}");
+        // This turns "a, b" into "a, old.b". The SQL supplies the first prefix.
+        let old_values = columns.replace(", ", ", old.");
         // The triggers set the checksum of a new row, renew it after a change has cleared it, and keep a damaged row
         // from getting a valid one through an update.
-        let old_values = columns.replace(", ", ", old.");
         connection.execute_batch(&format!(
             "create temp trigger {table}_checksum_added after insert on {table} begin {set}; end;
              create temp trigger {table}_checksum_renewed after update of checksum on {table}
@@ -79,6 +83,7 @@ pub(crate) fn count_damaged(connection: &Connection) -> rusqlite::Result<i64> {
 
 /// Deletes the damaged rows, except the node's own. Without that one, the whole database would be lost.
 pub(crate) fn delete_damaged(transaction: &Transaction) -> rusqlite::Result<()> {
+    // A row with a cleared checksum no longer counts as damaged.
     transaction.execute("update node set checksum = null", [])?;
     for rows in damaged_rows(transaction)? {
         transaction.execute(&format!("delete from {rows}"), [])?;
@@ -119,7 +124,8 @@ fn new_row_condition(connection: &Connection, table: &str) -> rusqlite::Result<S
 /// Defines the SQL function `crc`, which takes any number of values.
 fn define_function(connection: &Connection) -> rusqlite::Result<()> {
     let flags = FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_DETERMINISTIC;
-    connection.create_scalar_function("crc", -1, flags, |values| Ok(crc(values)))
+    let any_argument_count = -1;
+    connection.create_scalar_function("crc", any_argument_count, flags, |values| Ok(crc(values)))
 }
 
 /// The CRC-32 of the values, each after a byte for its type. This is part of the stored format.

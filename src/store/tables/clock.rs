@@ -1,9 +1,11 @@
 //! The clock by which stored events and keys expire.
 //!
 //! It advances with the host's uptime while the store is open, and the next run continues from its saved reading.
-//! Neither downtime nor a change of the wall clock therefore expires anything. Rows keep their wall-clock times, which
-//! readers need, and subtracting a row's `lag_ms` gives its time on this clock. A database without a saved reading has
-//! a lag of 0 in all rows, so the clock then starts at the wall-clock time of the last write.
+//! Neither downtime nor a change of the wall clock therefore expires anything.
+//!
+//! Rows keep their wall-clock times, which readers need. A row's `lag_ms` is how far this clock was behind the wall
+//! clock when the row was written, so subtracting it gives the row's time on this clock. A database without a saved
+//! reading has a lag of 0 in all rows, so the clock then starts at the wall-clock time of the last write.
 
 use std::time::{Duration, SystemTime};
 
@@ -45,7 +47,8 @@ pub(crate) struct Clock {
 impl Clock {
     /// Continues from the reading in the database.
     pub(crate) fn resume(connection: &Connection) -> rusqlite::Result<Self> {
-        // Before the first write, the generation stands in for its time, because it is the Unix time of the start.
+        // `seen_ms` is the wall-clock time of the last write, or 0 before the first. The run's *generation* (its
+        // number) then stands in for it, because a generation is normally the Unix time of the start, in seconds.
         let query = "select clock_ms, iif(seen_ms > 0, seen_ms, (generation & 0xffffffff) * 1000) from node";
         let (saved, seen): (Option<i64>, i64) =
             connection.query_row(query, [], |row| row.try_into())?;
@@ -94,8 +97,8 @@ pub(crate) fn add_columns(transaction: &Transaction) -> rusqlite::Result<()> {
     )
 }
 
-/// Returns to the rows' wall-clock times if the saved clock is not that of the last run. That happens after a run of an
-/// older release, which does not maintain this clock.
+/// Drops the saved reading and the lags, so that the rows' wall-clock times count again, if an older release ran last.
+/// Such a release does not maintain this clock. It changes `generation` without copying it to `clock_generation`.
 pub(crate) fn reset_if_stale(transaction: &Transaction) -> rusqlite::Result<()> {
     let reset = "update node set clock_ms = null where clock_generation != generation";
     if transaction.execute(reset, [])? > 0 {

@@ -1,10 +1,17 @@
 //! The event tables.
 //!
-//! The log is the union of `user_event` rows that have a `log_id` and of `event`, which holds all other entries as
-//! JSON. A `user_event` row without a `log_id` is a copy: its idempotency key was already logged, but peers still need
-//! it to complete the origin's sequence. `event_mark` holds the high-water marks: for each origin and generation, the
-//! sequence number up to which no more events are expected. In the SQL, `delivery = 1` selects at-least-once events,
-//! and `kept_ms - lag_ms` is the time of storage on the [store's clock](super::clock).
+//! A *user event* is one that a client has published. The member that accepted it is its *origin*, which numbers its
+//! events in sequence within each *generation* (run).
+//!
+//! - `user_event` holds these events. A row with a `log_id` is an entry of this node's log. A row without one is a
+//!   *copy*: an event with the same idempotency key was already logged, but peers still need this one to complete the
+//!   origin's sequence.
+//! - `event` holds all other entries of the log, as JSON.
+//! - `event_mark` holds the high-water marks: for each origin and generation, the sequence number up to which no more
+//!   events are expected.
+//!
+//! In the SQL, `delivery = 1` selects at-least-once events, and `kept_ms - lag_ms` is the time of storage on the
+//! [store's clock](super::clock).
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -23,7 +30,7 @@ use crate::member::{
 use crate::node::{EVENT_BYTES_MAX, EVENTS_MAX, LogEntry, Logged, MARK_GENERATIONS_MAX, Marks};
 use crate::protocol::{EventMark, Renumbering};
 
-/// The age up to which events are loaded into the core's cache.
+/// The age up to which events are loaded into the protocol's cache at a start.
 const RECENT: Duration = Duration::from_hours(24);
 /// A generous bound on the gaps (ranges of lost events) loaded at start.
 const RESTORED_GAPS_MAX: i64 = 4096;
@@ -141,6 +148,7 @@ fn scan(
 
     let mut rows = statement.query([*ids.start(), *ids.end(), routine_from].map(clamped))?;
     while let Some(row) = rows.next()? {
+        // Counted from 0, the columns are: 8 `kept_ms`, 9 the log id, 10 `lag_ms`, and 11 the body of a row of `event`.
         let id = unsigned(row, 9)?;
         let more = match row.get::<_, Option<String>>(11)? {
             Some(body) => {
@@ -189,7 +197,8 @@ fn stored_at(row: &Row) -> rusqlite::Result<Reading> {
     Ok(Reading(row.get::<_, i64>(8)?.saturating_sub(row.get(10)?)))
 }
 
-/// Whether any user event is recent. This also reads a database that has not been migrated.
+/// Whether any user event is younger than `RECENT`. A database that has not been migrated lacks the store's clock, so
+/// ages are then measured from `seen`, the time of its last write.
 pub(crate) fn has_recent(connection: &Connection, seen: SystemTime) -> bool {
     let (stored, now) = match super::clock::Clock::resume(connection) {
         Ok(clock) => ("kept_ms - lag_ms", clock.now()),
@@ -207,7 +216,7 @@ fn parse_body(body: &str) -> Option<LogEntry> {
 type Recent = Vec<(Arc<UserEvent>, Reading)>;
 
 /// Reads as much of the end of the log as a node holds in memory, in id order, and the recent user
-/// events for the core's cache, in sequence order.
+/// events for the protocol's cache, in sequence order.
 pub(crate) fn read_log(
     connection: &Connection,
     now: Reading,
@@ -240,6 +249,7 @@ pub(crate) fn read_log(
     )?;
     entries.reverse();
 
+    // The recent copies get what is left of the budget.
     let mut statement = connection.prepare(&format!(
         "select {COLUMNS} from user_event where log_id is null and kept_ms - lag_ms >= ?1
          order by kept_ms desc"
@@ -305,8 +315,8 @@ pub(crate) fn read_range(
         )
     };
 
-    // The log outlives the retention period, so the range may begin with many expired events.
-    // Bisect to avoid scanning them.
+    // Events stay in the log for longer than they are served to peers, so the range may begin with many from before
+    // `cutoff`. Bisect to avoid scanning them. The first probe is at the start, which settles it if there are none.
     let (mut low, mut high) = (clamped(range.first), last.saturating_add(1));
     let mut probe = low;
     while low < high {
@@ -351,7 +361,8 @@ fn user_event(row: &Row) -> rusqlite::Result<UserEvent> {
     })
 }
 
-/// Stores a high-water mark. At-most-once marks are kept only for the newest generations.
+/// Stores a high-water mark. At-most-once marks are kept only for the origin's newest generations, because such events
+/// of older generations all count as seen.
 pub(crate) fn write_mark(transaction: &Transaction, upto: &EventRef) -> rusqlite::Result<()> {
     let origin = u64::from_be_bytes(upto.origin.to_wire()).cast_signed();
     let delivery = delivery_number(upto.delivery);
@@ -387,6 +398,7 @@ pub(crate) fn renumber(
     last: &EventRef,
 ) -> rusqlite::Result<()> {
     let first = renumbering.first;
+    // This is the last sequence number that stays in the old generation. The moved events are numbered from 1.
     let sequence = first.sequence - 1;
     transaction.execute(
         "update or replace user_event set generation = ?1, sequence = sequence - ?2
@@ -422,7 +434,7 @@ pub(crate) fn read_marks(connection: &Connection) -> rusqlite::Result<Vec<EventM
     rows.collect()
 }
 
-/// Removes the rows that a failed commit may have left: entries from `first` on, and these copies.
+/// Removes the rows that a failed commit may have left: entries from `first` on, and the copies of `events`.
 pub(crate) fn undo(
     transaction: &Transaction,
     first: u64,
@@ -457,7 +469,7 @@ pub(crate) fn limit_marks(transaction: &Transaction) -> rusqlite::Result<()> {
         transaction.query_row("select count(*) from event_mark", [], |row| row.get(0))?;
     let excess = marks - Marks::CAPACITY as i64;
     if excess > 0 {
-        // An origin's newest mark goes last: that generation may still be running.
+        // The first sort key is true for an origin's newest mark, which thus goes last: that generation may still run.
         transaction.execute(
             "delete from event_mark where (origin, delivery, generation) in
              (select origin, delivery, generation from event_mark

@@ -1,4 +1,8 @@
-//! Queries on the `idempotency` table of leases and stored responses.
+//! Queries on the `idempotency` table, which lets a client retry an HTTP request without repeating its effect.
+//!
+//! The first request with a key takes a *lease* on it, and later stores its response, which retries then get. A row's
+//! `status` is null until then. The `scope` is the client's authenticated identity, the `fingerprint` is a hash of the
+//! request, and the `owner` identifies the attempt that holds the lease.
 //!
 //! Subtracting `lag_ms` converts a stored wall-clock time to the [store's clock](super::clock).
 
@@ -58,7 +62,8 @@ pub(crate) fn find(
     row.optional()
 }
 
-/// Atomically claims a key for `owner` if it is unknown, has expired, or its lease has run out.
+/// Atomically claims a key for `owner` if it is unknown or has expired. A retry of the same request may also take over
+/// a lease that has run out without a response. Returns whether the key was claimed.
 pub(crate) fn take(
     transaction: &Transaction,
     keyed: &Keyed,
@@ -103,7 +108,8 @@ pub(crate) fn take(
     Ok(taken.is_some())
 }
 
-/// Stores the response and its event key, if `owner` still holds the lease.
+/// Stores the response, if `owner` still holds the lease. `event` is the cluster-wide key of the event that the request
+/// has published, by which `release` finds the row.
 pub(crate) fn complete(
     transaction: &Transaction,
     keyed: &Keyed,

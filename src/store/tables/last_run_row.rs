@@ -1,11 +1,14 @@
 //! What the node knew about its cluster at the end of the last run: its join list, whether it had left, and the peers
 //! that have a special [role](PeerRole).
 //!
-//! Each saved peer is a line in a column of `last_run` if it has left or was forgotten, a row of `last_run_limit` if it
-//! has a time limit, and otherwise a row of `last_run_peer`.
+//! Peers are stored in three ways, because later releases added their roles in new tables, which earlier ones ignore:
 //!
-//! The tables are created on first use. Triggers empty `last_run_limit` and `last_run_peer` when the run
-//! is replaced.
+//! - A peer that has left or was forgotten is a line in a column of `last_run`, which has a single row.
+//! - A peer with a time limit is a row of `last_run_limit`.
+//! - Any other is a row of `last_run_peer`.
+//!
+//! The tables are created on first use. Triggers empty the last two when the row of `last_run` is replaced. Unlike a
+//! `delete` in this code, they also run when an earlier release replaces it, so no stale peers survive a downgrade.
 
 use std::time::Duration;
 
@@ -15,8 +18,8 @@ use super::columns::has_table;
 use crate::member::{Generation, NodeId};
 use crate::protocol::{LastRun, LastSeen, LastView, PeerRole, Peers, SavedPeer};
 
-/// The stored label of each summary of the other members' state.
-const PEERS: [(Peers, &str); 3] = [
+/// The labels in the column `peers`. It lists nobody, but summarises whether any other members were still running.
+const SUMMARY_LABELS: [(Peers, &str); 3] = [
     (Peers::Running, "running"),
     (Peers::Departed, "departed"),
     (Peers::None, "none"),
@@ -57,8 +60,9 @@ pub(crate) fn write(transaction: &Transaction, run: &LastRun) -> rusqlite::Resul
          delete from last_run",
     )?;
 
+    // A node that has never been a member has no view of the cluster. The column `peers` is then null.
     let view = run.view.as_ref();
-    let peers = PEERS
+    let summary = SUMMARY_LABELS
         .iter()
         .find(|&&(peers, _)| Some(peers) == view.map(|view| view.peers));
     let of_kind = |kind: &'static str| {
@@ -68,7 +72,7 @@ pub(crate) fn write(transaction: &Transaction, run: &LastRun) -> rusqlite::Resul
     let lines = |kind| Vec::from_iter(of_kind(kind).map(format_peer)).join("\n");
 
     let row = params![
-        peers.map(|&(_, label)| label),
+        summary.map(|&(_, label)| label),
         lines("left"),
         lines("forgotten"),
         run.has_left,
@@ -97,8 +101,7 @@ fn write_peer(transaction: &Transaction, peer: &SavedPeer) -> rusqlite::Result<(
     Ok(())
 }
 
-/// Reads the last run. On the question whether peers were running, the `member` table takes precedence. Its rows are
-/// saved sooner, and are all that a database from before 0.5.0 has.
+/// Reads the last run, and corrects its summary of the other members from the `member` table.
 pub(crate) fn read(connection: &Connection) -> rusqlite::Result<LastRun> {
     let mut run = if has_table(connection, "last_run")? {
         read_row(connection).optional()?.unwrap_or_default()
@@ -108,22 +111,25 @@ pub(crate) fn read(connection: &Connection) -> rusqlite::Result<LastRun> {
 
     // A running member has no `last_seen_ms`. The result is null if there are no members.
     let query = "select max(last_seen_ms is null) from member";
-    let peers = match connection.query_row(query, [], |row| row.get(0))? {
+    let is_any_running = connection.query_row(query, [], |row| row.get(0))?;
+    let summary = match is_any_running {
+        // The members are saved sooner than the summary, so a running one overrides it.
         Some(true) => Peers::Running,
+        // Members that are all down only stand in for a missing summary, as in a database from before 0.5.0.
         Some(false) if run.view.is_none() => Peers::Departed,
         _ => return Ok(run),
     };
-    run.view.get_or_insert_default().peers = peers;
+    run.view.get_or_insert_default().peers = summary;
     Ok(run)
 }
 
 fn read_row(connection: &Connection) -> rusqlite::Result<LastRun> {
     let query = "select peers, left_members, forgotten, has_left, join_list from last_run";
-    let (peers, left, forgotten, has_left, join): (Option<String>, String, String, bool, String) =
+    let (stored, left, forgotten, has_left, join): (Option<String>, String, String, bool, String) =
         connection.query_row(query, [], |row| row.try_into())?;
-    let peers = PEERS
+    let summary = SUMMARY_LABELS
         .iter()
-        .find(|&&(_, label)| Some(label) == peers.as_deref());
+        .find(|&&(_, label)| Some(label) == stored.as_deref());
 
     let mut records = Vec::new();
     for (kind, column) in [("left", left), ("forgotten", forgotten)] {
@@ -139,7 +145,7 @@ fn read_row(connection: &Connection) -> rusqlite::Result<LastRun> {
     })?);
 
     Ok(LastRun {
-        view: peers.map(|&(peers, _)| LastView { peers, records }),
+        view: summary.map(|&(peers, _)| LastView { peers, records }),
         has_left,
         join: join.lines().map(String::from).collect(),
     })

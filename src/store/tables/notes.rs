@@ -1,8 +1,7 @@
-//! The *notes*: entries of the agent's history that are not in the event log.
+//! The *notes*: entries of the agent's diagnostic history that are not in the event log.
 //!
-//! All are held in memory, so they outlast a full disk.
-//!
-//! The table is created on first use.
+//! All are held in memory, so they outlast a full disk, and `save` copies them to a table that is created on first use.
+//! Notes are numbered in order across all kinds, and the number is the row's id.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
@@ -35,6 +34,7 @@ impl Notes {
             let mut statement = connection.prepare("select id, body from note order by id")?;
             for row in statement.query_map([], |row| row.try_into())? {
                 let (number, body): (i64, String) = row?;
+                // A row that cannot be parsed counts too, so that its number is not reused.
                 notes.last = number;
                 notes.saved = number;
                 if let Ok(note) = serde_json::from_str(&body) {
@@ -53,6 +53,7 @@ impl Notes {
         kept.push_back((self.last, note.into()));
     }
 
+    /// The notes with a number above `number`, oldest first.
     pub(crate) fn after(&self, number: i64) -> Vec<Numbered> {
         let newest = self
             .by_kind

@@ -1,7 +1,8 @@
 //! Queries for deliveries that run in one order across several handlers, and for the member events of handlers written
 //! for Serf.
 //!
-//! A parked delivery awaits an operator, and is skipped.
+//! A *delivery* is a row of the table `call`: an event that awaits sending to a *target*, a handler or webhook. It is
+//! either pending, or *parked* until an operator retries it. Parked ones are skipped.
 
 use std::time::SystemTime;
 
@@ -18,7 +19,8 @@ const RUNNING_TABLE: &str = "create table if not exists serf_member (
     body text not null
 ) strict, without rowid";
 
-/// Returns the oldest pending delivery of all `targets`, and the position of its target.
+/// Returns the oldest pending delivery of all `targets`, or when it is due, and the position of its target. No newer
+/// delivery overtakes it. If there is none, the position means nothing.
 pub(crate) fn next(
     connection: &Connection,
     targets: &[String],
@@ -39,15 +41,15 @@ pub(crate) fn next(
     let Some((position, call, due)) = oldest.into_iter().min_by_key(|(_, call, _)| call.id) else {
         return Ok((0, NextCall::Later));
     };
-    // A first attempt does not wait, even if the clock was set back.
+    // Only a retry waits. A new delivery is due at once, and seems to be due later only if the clock was set back.
     if call.attempts > 0 && due > now {
         return Ok((position, NextCall::At(due)));
     }
     Ok((position, NextCall::Now(call)))
 }
 
-/// Queues deliveries that have no log entry, each given as its target and body. They get negative event ids, because
-/// the column must be unique for each target, and those ids are read as 0.
+/// Queues deliveries that have no log entry, each given as its target and body. A target's event ids must be unique,
+/// so each gets an unused negative one. Readers of the table report those as 0.
 pub(crate) fn enqueue_unlogged(
     transaction: &Transaction<'_>,
     calls: &[(String, String)],
@@ -82,6 +84,7 @@ pub(crate) fn enqueue(
     Ok(())
 }
 
+/// The stored description of each member that Serf handlers know to be running.
 pub(crate) fn running_members(connection: &Connection) -> rusqlite::Result<Vec<String>> {
     if !has_table(connection, "serf_member")? {
         return Ok(Vec::new());

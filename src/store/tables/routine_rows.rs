@@ -1,6 +1,8 @@
-//! Deletes [routine](crate::node::Logged::is_routine) entries from among the others.
+//! Deletes [routine](crate::node::Logged::is_routine) entries, the frequent `member-updated` and `service-health`, from
+//! the event log while the entries around them stay.
 //!
-//! The table `event_trimmed` records the runs of deleted ids, so that a reader of other kinds can be
+//! That leaves holes in the log's ids, which would look like lost entries. The table `event_trimmed` therefore records
+//! each *run* of consecutive deleted ids as `first_id..next_id`, so that a client that reads only other kinds can be
 //! told that it has missed nothing. It is created on first use.
 
 use std::ops::Range;
@@ -50,6 +52,7 @@ pub(crate) fn trim(
         .prepare("insert or ignore into event_trimmed (first_id, next_id) values (?1, ?2)")?;
     for run in &runs {
         delete.execute([run.start, run.end])?;
+        // Extend a recorded run that ends where this one starts, or else record a new one.
         if extend.execute([run.start, run.end])? == 0 {
             insert.execute([run.start, run.end])?;
         }
@@ -73,7 +76,7 @@ pub(crate) fn trimmed_run(
     run.optional()
 }
 
-/// Forgets the runs that do not reach the `oldest` stored entry. Call this after [`trim`].
+/// Forgets the runs that do not reach the `oldest` stored entry. Call this after [`trim`], which creates the table.
 pub(crate) fn forget_before(transaction: &Transaction, oldest: u64) -> rusqlite::Result<()> {
     let sql = "delete from event_trimmed where next_id < ?1";
     transaction.execute(sql, [oldest.cast_signed()]).map(drop)

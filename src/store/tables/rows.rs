@@ -1,4 +1,6 @@
-//! Queries on the `node` and `member` tables.
+//! Queries on the table `node`, whose single row describes this node, and on `member`, which lists its peers.
+//!
+//! A *generation* numbers a run of a node. Peers prefer the higher one, so a new run must exceed those they have seen.
 
 use std::net::SocketAddr;
 use std::time::SystemTime;
@@ -43,7 +45,8 @@ pub(crate) struct MemberRow {
     pub(crate) last_seen: Option<SystemTime>,
 }
 
-/// Inserts or updates the node's row.
+/// Inserts or updates the node's row. The primary key `only` is always 0, so there can be no second one.
+/// `clock_generation` repeats the generation, which shows that this run maintains the store's clock.
 pub(crate) fn write_node(transaction: &Transaction, identity: &Identity) -> rusqlite::Result<()> {
     transaction.execute(
         "insert into node (only, cluster, node_id, generation, clock_generation, seen_ms)
@@ -88,9 +91,9 @@ pub(crate) fn begin_run(connection: &mut Connection, run: &Identity) -> rusqlite
              drop table if exists last_run; drop table if exists log_span; drop table if exists alert;",
         )?;
     }
-    // A start on a full disk skips the migrations, but comes here once there is room.
+    // The migrations add these too, but a start on a full disk skips them. It comes here once there is room.
     add_derived_tables(&transaction)?;
-    // Release the keys of requests that were in progress when the last run ended.
+    // Release the idempotency keys of requests that were in progress when the last run ended.
     transaction.execute("delete from idempotency where status is null", [])?;
     write_node(&transaction, run)?;
     Clock::resume(&transaction)?.save(&transaction)?;
@@ -105,7 +108,7 @@ pub(crate) fn add_derived_tables(transaction: &Transaction) -> rusqlite::Result<
     span_rows::create(transaction)
 }
 
-/// Puts back the clean-shutdown marker that [`begin_run`] has cleared.
+/// Puts back the clean-shutdown marker that [`begin_run`] has cleared, so that a failed start is not taken for a crash.
 pub(crate) fn restore_shutdown_mark(
     connection: &Connection,
     next_event_id: u64,

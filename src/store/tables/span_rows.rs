@@ -1,12 +1,12 @@
-//! A block range index of the log, which lets a search skip the entries that cannot match.
+//! A block range index of the event log, which lets a search skip the entries that cannot match.
 //!
 //! A row of `log_span` summarises a *span* of consecutive entries: their earliest and latest times,
 //! which need not be in order, and their [terms](Term). A span begins after the previous one. Readers
 //! still apply their filters, so a summary may say too much, and deleted entries leave it valid.
 //!
 //! Indexes on the event tables would add several pages to each commit, and need much free space at an
-//! upgrade. Spans take about a byte per entry, and the writer adds them in batches from wherever they
-//! end, which also covers the entries that other releases have written.
+//! upgrade. Spans take about a byte per entry. The writer thread adds them in batches, starting
+//! after the last stored span, so it also covers entries that a release without spans has written.
 
 use std::collections::BTreeSet;
 use std::time::SystemTime;
@@ -60,6 +60,7 @@ impl Term {
         Term::new(5, "")
     }
 
+    /// `domain` differs for each sort of term, so that a member and an event of the same name get different hashes.
     fn new(domain: u64, text: &str) -> Self {
         let hash = keyed_hash(domain, text.to_ascii_lowercase().as_bytes());
         Term((hash as u32).to_be_bytes())
@@ -110,7 +111,7 @@ impl Search {
     }
 }
 
-/// The next read of a search.
+/// The next read of a search: up to `limit` entries with ids above `after`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct NextRead {
     pub(crate) after: u64,
@@ -140,16 +141,20 @@ pub(crate) fn narrow(
          where last_id > ?1 order by last_id",
     )?;
     let mut spans = statement.query([read.after.cast_signed()])?;
+    // The number of ids from `read.after` to the end of the last span that must be read.
     let mut wanted_ids = 0;
     while wanted_ids < read.limit as u64
         && let Some(span) = spans.next()?
     {
         let last = unsigned(span, 0)?;
-        if trimmed.as_ref().is_some_and(|run| run.start <= last) || search.may_match(span)? {
+        let reaches_trimmed = trimmed.as_ref().is_some_and(|run| run.start <= last);
+        if reaches_trimmed || search.may_match(span)? {
             wanted_ids = last - read.after;
         } else if wanted_ids == 0 {
+            // Nothing is wanted yet, so the read can start after this span.
             read.after = last;
         } else {
+            // The read stops before this span. That also ends the loop.
             read.limit = wanted_ids as usize;
         }
     }
@@ -169,7 +174,7 @@ pub(crate) fn create(transaction: &Transaction) -> rusqlite::Result<()> {
     )
 }
 
-/// Summarises one batch of the entries from `oldest` to `written`, if enough are new. Returns whether
+/// Summarises one batch of the stored entries, whose ids are `oldest..=written`, if enough are new. Returns whether
 /// another batch may be due.
 pub(crate) fn extend(
     connection: &mut Connection,
@@ -267,9 +272,11 @@ impl Span {
     fn write(&self, transaction: &Transaction) -> rusqlite::Result<()> {
         let mut statement =
             transaction.prepare_cached("insert into log_span values (?1, ?2, ?3, ?4, ?5)")?;
+        // A span is whole if it has an entry for each of its ids.
+        let is_whole = self.first_id + self.entries == self.last_id + 1;
         statement.execute(params![
             self.last_id.cast_signed(),
-            self.first_id + self.entries == self.last_id + 1,
+            is_whole,
             self.earliest_ms,
             self.latest_ms,
             Vec::from_iter(self.terms.iter().flat_map(|term| term.0)),

@@ -1,9 +1,13 @@
 //! Measures ages across restarts.
 //!
-//! A stamp is the host's uptime plus an offset derived from its boot id. It therefore yields an age only within the
-//! same boot, but one that no change of the wall clock affects. The protocol uses these ages to tell which events were
-//! sent before a member joined. Rows written before 0.4.0 have no stamp, and thus only the local wall-clock time. The
-//! core gets the wall-clock ages of an earlier boot's events separately, because it trusts them less.
+//! The protocol compares ages to tell which events were sent before a member joined. The store therefore stamps this
+//! node's first start, each event, and the time at which each peer was first stored.
+//!
+//! A *stamp* is the host's uptime in milliseconds plus an offset derived from its boot id. It yields an age only within
+//! the same boot, but one that no change of the wall clock affects. The wall clock is the fallback in two cases:
+//!
+//! - A stamp is from an earlier boot. The protocol gets such ages in separate fields, because it trusts them less.
+//! - A row was written before 0.4.0, and has no stamp. Its wall-clock age takes the place of the stamp's.
 
 use std::sync::LazyLock;
 use std::time::{Duration, SystemTime};
@@ -24,7 +28,7 @@ pub(crate) const UNKNOWN: i64 = 0;
 /// Log entries come from several threads, so their times may be out of order by this much.
 const DISORDER_MAX: Duration = Duration::from_secs(1);
 
-/// `None` on systems without a boot id.
+/// The stamp of the moment of this boot. `None` on systems without a boot id.
 static OFFSET: LazyLock<Option<u64>> = LazyLock::new(|| {
     let boot = boot_id()?;
     Some(keyed_hash(BOOT_DOMAIN, &boot))
@@ -38,9 +42,9 @@ pub(crate) fn now() -> i64 {
 
 /// The time since `stamp`, if it is from this boot.
 fn age(stamp: i64) -> Option<Duration> {
-    // Another boot has another random offset, so its stamps almost surely exceed the uptime.
-    let at = stamp.cast_unsigned().wrapping_sub((*OFFSET)?);
-    uptime().checked_sub(Duration::from_millis(at))
+    // Another boot has another random offset. For its stamps, the result almost surely exceeds the uptime.
+    let uptime_then = stamp.cast_unsigned().wrapping_sub((*OFFSET)?);
+    uptime().checked_sub(Duration::from_millis(uptime_then))
 }
 
 /// Adds the columns and the table, unless they exist.
@@ -82,7 +86,8 @@ fn read_first_start_time(connection: &Connection) -> rusqlite::Result<Option<Sys
     Ok(stored.map(time))
 }
 
-/// Stamps the stored members that have no stamp from this boot under their node id.
+/// Stamps the stored members that have no valid stamp. A stamp is deleted first if it is from another boot, or if its
+/// member is gone or has a new node id.
 pub(crate) fn stamp_members(transaction: &Transaction) -> rusqlite::Result<()> {
     transaction.execute(
         "delete from member_stamp where stamp not between ?1 and ?2 or node_id is not
@@ -109,8 +114,8 @@ impl Recorded {
     }
 }
 
-/// The time of the first entry, unless `log` has lost it or shows that the clock was set back. A node's first entry has
-/// the first id of its generation's range.
+/// The time of the node's first log entry, unless `log` has lost it or shows that the clock was set back. Each run
+/// has its own range of `IDS_PER_GENERATION` ids, and a node's first entry has the first id of such a range.
 fn start_of(log: &[LogEntry]) -> Option<SystemTime> {
     let first = log
         .first()
@@ -123,11 +128,13 @@ fn start_of(log: &[LogEntry]) -> Option<SystemTime> {
 #[derive(Default)]
 pub(crate) struct Stamps {
     first_start: Option<Recorded>,
+    /// The first start by the wall clock, which still gives an age after a reboot.
     first_start_time: Option<SystemTime>,
     /// The events, newest first, each with its wall-clock time too.
     events: Vec<(EventRef, Recorded, SystemTime)>,
     /// The wall-clock time of the last periodic write.
     last_seen: Option<SystemTime>,
+    /// The name and stamp of each stored member.
     peers: Vec<(String, i64)>,
 }
 
@@ -156,6 +163,7 @@ impl Stamps {
         let query = "select first_start, nullif(seen_ms, 0) from node";
         let (stamp, last_seen): (Option<i64>, Option<i64>) =
             connection.query_row(query, [], |row| row.try_into())?;
+        // If the first start has no stamp, the time of the first log entry stands in for it.
         let logged = || start_of(log).map(Recorded::WallClock);
         let mut peers = connection
             .prepare("select name, stamp from member_stamp join member using (name, node_id)")?;
@@ -185,6 +193,7 @@ impl Stamps {
             match (recorded.age(), time.elapsed()) {
                 (Some(age), _) => ages.events.push((event, age)),
                 (None, Ok(age)) => ages.wall_clock_events.push((event, age)),
+                // The time is in the future, so the clock was set back and tells no age.
                 (None, Err(_)) => {}
             }
         }

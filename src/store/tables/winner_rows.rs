@@ -1,11 +1,15 @@
 //! The winning event for each idempotency key, and the received events that lost to one.
 //!
+//! A client may give an event a key, so that publishing it again has no effect. The node that accepts an event is its
+//! *origin*. The table `event_key` holds the winners, and `rejected_event` the losers.
+//!
 //! Two nodes accept different events under one key if they do so concurrently, or if one of them joined after the first
 //! event. The one that was accepted first then wins on every node. A key that is reused after it has expired creates a
 //! new event, even on nodes that still remember it because they were down.
 //!
 //! A node that has logged the winner first *rejects* the loser. It logs a `conflict` entry with the loser's origin and
-//! sequence number, which a filter by name never matches. The loser's origin lists that node as `missed`.
+//! sequence number, which a handler's filter by event name never matches. The loser's origin lists that node among
+//! those that `missed` the event.
 
 use std::time::{Duration, SystemTime};
 
@@ -30,6 +34,7 @@ pub(crate) struct Winner {
     pub(crate) generation: Generation,
     pub(crate) sequence: u64,
     pub(crate) logged_at: SystemTime,
+    /// A hash of the event's delivery mode, name and payload.
     pub(crate) content: Sum,
     /// The event's rank in a conflict. If several nodes accepted the same content under the key, it is that of the
     /// earliest.
@@ -52,7 +57,8 @@ pub(crate) fn add_columns(transaction: &Transaction) -> rusqlite::Result<()> {
     )
 }
 
-/// Records the event of `entry`, if it has just won a key.
+/// Records the event of `entry` as the winner of its key, if it has one. A `User` entry has found the key free, and the
+/// event of a `Conflict` has taken it from another.
 pub(crate) fn write(
     transaction: &Transaction,
     entry: &LogEntry,
@@ -106,6 +112,7 @@ pub(crate) fn read(
     transaction: &Transaction,
     EventKey(key): EventKey,
 ) -> rusqlite::Result<Option<Winner>> {
+    // The `earliest_*` columns are null until a duplicate arrives. The winner itself is the earliest until then.
     let mut statement = transaction.prepare_cached(
         "select log_id, origin, generation, sequence, content, unix_ms, earliest_origin,
          coalesce(earliest_generation, generation), kept_ms from event_key where key = ?1",
@@ -130,7 +137,7 @@ pub(crate) fn read(
     row.optional()
 }
 
-/// Records an at-least-once event that was not delivered, so that a later run can tell its origin.
+/// Records an at-least-once event that was rejected, so that a later run can still report that to the event's origin.
 pub(crate) fn write_rejected(transaction: &Transaction, event: &UserEvent) -> rusqlite::Result<()> {
     let row = (
         event.origin.as_str(),

@@ -1,7 +1,14 @@
 //! The contents of one group commit: requests with idempotency keys, local events and received events.
 //!
-//! An event's key is unique in the cluster: of two different events under one key, the one that was accepted first
-//! wins.
+//! There are two kinds of idempotency key:
+//!
+//! - A request's key (`Keyed`, in `key_rows`) is local to this node. The request claims it for a limited time, the
+//!   *lease*, and then stores its HTTP response under it, which retries get.
+//! - An event's key (`EventKey`, in `winner_rows`) is unique in the cluster. Of two different events under one key, the
+//!   one that was accepted first wins.
+//!
+//! The member that accepts an event is its *origin*, and gives it the next number of a sequence. There is one sequence
+//! for each *generation* (run) of the origin and each delivery mode. A `Draft` is a local event without a number yet.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -48,6 +55,7 @@ pub(super) struct Batch<'a> {
     journal: Journal<'a>,
     local: &'a NodeName,
     generation: Generation,
+    /// The high-water marks before this transaction. `Work::upto` has those that it has advanced.
     marks: &'a Marks,
     now: SystemTime,
     /// The id of the first entry.
@@ -61,6 +69,7 @@ pub(super) struct Work {
     pub(crate) entries: Vec<(SystemTime, Logged)>,
     /// Local events, each with its slot in the send queue.
     pub(crate) own: Vec<(Arc<UserEvent>, Place)>,
+    /// Received events, which the node may acknowledge after the commit.
     pub(crate) received: Vec<EventRef>,
     /// Events stored for peers but not logged, because their key was already logged.
     pub(super) copies: Vec<Arc<UserEvent>>,
@@ -69,6 +78,7 @@ pub(super) struct Work {
     /// The idempotency keys that this transaction has claimed.
     pub(crate) taken: Vec<Keyed>,
     pub(crate) count: KeyCount,
+    /// The last token issued. Each claim of a request's key gets a new one, which identifies its holder.
     pub(super) last_token: u64,
     /// The advanced high-water marks: the sequence number up to which no more events are expected.
     upto: BTreeMap<(NameHash, Generation, Delivery), u64>,
@@ -141,16 +151,19 @@ impl<'a> Batch<'a> {
     /// Stores an item received from the cluster.
     pub(crate) fn take(&mut self, arrival: Arrival) -> rusqlite::Result<()> {
         match arrival {
+            // These events are lost, which the log reports.
             Arrival::Gap(gap) => {
                 self.advance(gap.last_event());
                 self.append(Logged::Gap(gap)).map(drop)
             }
+            // This event and its predecessors are no longer expected, and nothing is logged.
             Arrival::Missed(upto) => {
                 self.advance(upto);
                 Ok(())
             }
             Arrival::Event(event) => {
                 let reference = event.event_ref();
+                // An event that is already known is acknowledged too.
                 self.work.received.push(reference);
                 if self.knows(&reference) {
                     return Ok(());
@@ -178,6 +191,7 @@ impl<'a> Batch<'a> {
             return self.append(Logged::User(event)).map(drop);
         };
 
+        // This node may still hold a key that has expired elsewhere. Its reuse is then a new event, and no conflict.
         let age = self.now.duration_since(held.logged_at).unwrap_or_default();
         if event.reuses_expired_key(&held.earliest, age) {
             self.release(key)?;
@@ -190,6 +204,7 @@ impl<'a> Batch<'a> {
 
         let has_same_content = content_of(&event) == held.content;
         match KeyContest::judge(&mut held.earliest, &event, has_same_content) {
+            // It repeats the held event, so it is not logged. Only the earlier rank of the two is saved.
             KeyContest::Duplicate => {
                 winner_rows::write_earliest(self.transaction, key, held.earliest)
             }
@@ -239,14 +254,15 @@ impl<'a> Batch<'a> {
 
     /// Assigns a local event its sequence number and logs it.
     fn log_own(&mut self, draft: Draft, place: Place) -> rusqlite::Result<Accepted> {
-        let last = EventRef {
+        // This only names the sequence. `upto` ignores the number.
+        let series = EventRef {
             origin: self.local.hash(),
             generation: self.generation,
             delivery: draft.delivery,
             sequence: 0,
         };
-        let sequence = self.upto(&last) + 1;
-        self.advance(EventRef { sequence, ..last });
+        let sequence = self.upto(&series) + 1;
+        self.advance(EventRef { sequence, ..series });
         let unix_ms = millis(self.now).unsigned_abs();
         let event = draft.into_event(self.local.clone(), self.generation, sequence, unix_ms);
         let event = Arc::new(event);
@@ -290,6 +306,7 @@ impl<'a> Batch<'a> {
             return Ok(outcome);
         }
 
+        // `draft` is an error if the event is invalid, and `place` if it got no slot in the send queue.
         let offer = match (draft, place) {
             (Ok(draft), Ok(place)) => match self.existing(&draft)? {
                 // This response is not stored, because the key belongs to another request, which may still be retried.
@@ -299,7 +316,7 @@ impl<'a> Batch<'a> {
             // A temporary refusal is not stored either, because a retry may succeed.
             (Ok(_), Err(refusal)) => return Ok(Outcome::Done(refusal)),
             // A validation error is final, so it is stored like any other response.
-            (Err(wrong), _) => Err(wrong),
+            (Err(invalid), _) => Err(invalid),
         };
 
         let token = match &keyed {
@@ -310,15 +327,15 @@ impl<'a> Batch<'a> {
             None => None,
         };
 
-        let event = offer.as_ref().ok().and_then(|(draft, ..)| draft.key);
+        let event_key = offer.as_ref().ok().and_then(|(draft, ..)| draft.key);
         let answer = match offer {
             Ok((_, _, Some(Existing::Same(accepted)))) => render(&Verdict::Accepted(accepted)),
             Ok((draft, place, _)) => render(&Verdict::Accepted(self.log_own(draft, place)?)),
-            Err(wrong) => wrong,
+            Err(invalid) => invalid,
         };
 
         if let Some((keyed, token)) = token {
-            key_rows::complete(self.transaction, keyed, token, &answer, event)?;
+            key_rows::complete(self.transaction, keyed, token, &answer, event_key)?;
             self.work.count.bytes += answer_bytes(keyed, &answer);
         }
         Ok(Outcome::Done(answer))
@@ -345,6 +362,7 @@ impl<'a> Batch<'a> {
         }
         match known.answer {
             Some(answer) => Ok(Some(Outcome::Replayed(answer))),
+            // The first request has not finished within its lease, so this one may take over.
             None if known.lease_end <= self.journal.now => Ok(None),
             None => Ok(Some(Outcome::Running)),
         }
@@ -352,6 +370,7 @@ impl<'a> Batch<'a> {
 
     /// Claims a free key.
     fn claim(&mut self, keyed: &Keyed, lease: Duration) -> rusqlite::Result<Claim> {
+        // A row whose key or lease has expired may still exist. It is overwritten, and so needs no further room.
         let existing = key_rows::held_bytes(self.transaction, keyed)?;
         if existing.is_none() && !self.has_room()? {
             return Ok(Claim::Refused(Outcome::Full));
@@ -396,6 +415,7 @@ impl<'a> Batch<'a> {
         self.marks.know(event) || event.sequence <= self.upto(event)
     }
 
+    /// The high-water mark of the sequence to which `event` belongs, including this transaction's changes.
     fn upto(&self, event: &EventRef) -> u64 {
         let key = (event.origin, event.generation, event.delivery);
         let fresh = self.work.upto.get(&key);

@@ -1,10 +1,14 @@
 //! Recovery from write errors and from damaged or deleted files, and the final flush.
 //!
-//! A deleted database file is restored before the next write, or within a second if the store is idle.
+//! The files are checked before each write, and once a second if the store is idle:
 //!
-//! If the database is deleted while in use, the agent restores it without loss. If the whole directory is deleted,
-//! writes fail until it is recreated. The agent then restores the database, but not `keyring.json`. If the database is
-//! replaced, writes fail until the agent restarts.
+//! - If the database is deleted while in use, the agent restores it without loss.
+//! - If the whole directory is deleted, writes fail until it is recreated. The agent then restores the database, but
+//!   not `keyring.json`.
+//! - If the database is replaced, writes fail until the agent restarts.
+//!
+//! After a failed write, the write-ahead log (WAL) may have pages that exist only in the kernel's cache. The writer
+//! therefore disconnects and calls `prepare_recovery`, and rewrites the WAL before it writes anything new.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -36,8 +40,8 @@ impl Writer {
         self.failed(&disk_full.into(), &reason);
     }
 
-    /// Records the generation in a file name after the database has failed to store it, so that the next start does not
-    /// reuse it.
+    /// Records the generation (the number of this run) in the name of a file after the database has failed to store it,
+    /// so that the next start does not reuse it.
     pub(super) fn mark_generation(&self) {
         if let Some(dir) = self.medium.dir() {
             // The caller reports the database's failure.
@@ -56,6 +60,7 @@ impl Writer {
                 if let Some((mark, connection)) =
                     self.log_mark.as_mut().zip(self.connection.as_ref())
                 {
+                    // Record the newest entry's id outside the database, so that the next start notices lost commits.
                     mark.follow(connection);
                 }
                 self.recovered();
@@ -97,6 +102,7 @@ impl Writer {
             rows::begin_run(connection, &self.identity)?;
             self.is_run_unrecorded = false;
             if let Some(dir) = self.medium.dir() {
+                // The database now has the generation, so the files that stood in for it are obsolete.
                 generation::remove_marks(dir, self.identity.generation);
             }
         }
@@ -161,12 +167,15 @@ impl Writer {
         self.count = KeyCount::default();
         self.doubt = None;
         {
+            // The new database has none of the notes of the agent's history, so all are saved again.
             crate::util::mutex::locked(&self.shared.notes).saved = 0;
         }
         Ok(saved?)
     }
 
+    /// Records a failure and starts the backoff. Replaces a damaged database, and otherwise prepares to reconnect.
     fn failed(&mut self, error: &WriteError, reason: &str) {
+        // The write may have been committed after all, so the idempotency keys must be counted again.
         self.is_count_in_doubt = true;
         if matches!(error, WriteError::Overdue) {
             // The watchdog has reported it, and the disk has answered after all.
@@ -237,13 +246,17 @@ impl Writer {
 
     /// Flushes everything and records a clean shutdown.
     pub(super) fn close(&mut self) {
-        self.shared.settle_ring(true);
+        // Retry any failed write of the keyring file now.
+        let is_urgent = true;
+        self.shared.settle_ring(is_urgent);
         // A failure is logged.
         let _ = self.attempt(|writer| {
+            // Make the periodic work due.
             writer.written.members.mark_dirty();
             writer.pruner.schedule();
             (writer.flush_at, writer.notes_at) = (Instant::now(), Instant::now());
             writer.save()?;
+            // A stored next id is what marks the shutdown as clean.
             let next = writer.kept.as_ref().map(|kept| kept.events.head() + 1);
             let Some(connection) = &mut writer.connection else {
                 return Ok(());
@@ -253,6 +266,7 @@ impl Writer {
             Ok(transaction.commit()?)
         });
         if let Some(mark) = &mut self.log_mark {
+            // An operator may now restore a backup, which must not look like lost commits.
             mark.clear();
         }
         self.disconnect();

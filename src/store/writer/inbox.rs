@@ -1,4 +1,7 @@
-//! The writer's request queue and the state that it shares with other threads.
+//! The request queue of the *writer*, the thread that owns the database, and the state that it shares with others.
+//!
+//! A *delivery*, or call, is a log entry that is queued for a *target*, a handler or webhook. The *ring* is the keyring
+//! of gossip keys, which has a file of its own.
 
 use std::collections::VecDeque;
 use std::io;
@@ -25,8 +28,8 @@ use crate::telemetry::Metrics;
 const TASKS_MAX: usize = 512;
 /// Maximum *arrivals* per transaction: events and gaps received from other members.
 const ARRIVALS_BATCH_MAX: usize = 1024;
-/// Queue length at which at-most-once events are dropped. Nothing else is ever dropped: the core
-/// stops delivering at-least-once events while too many are unconfirmed.
+/// Queue length at which at-most-once events are dropped. Nothing else is ever dropped: the protocol
+/// stops handing over at-least-once events while too many await the store's confirmation.
 const ARRIVALS_MAX: usize = 16_384;
 /// The number of unsaved routine entries (`member-updated` and `service-health`) that is worth a commit.
 const ROUTINE_BATCH: u64 = 512;
@@ -38,17 +41,19 @@ type Read = Box<dyn FnOnce(&rusqlite::Connection) -> rusqlite::Result<()> + Send
 pub(crate) enum Request {
     /// Start persisting a node's state.
     Follow {
+        /// The node's in-memory log and member table.
         kept: Box<Kept>,
         /// The last event that the database already has.
         written: u64,
     },
     /// There are new events.
     Wake,
-    /// Run a task and send its result.
+    /// Run a task and send its result to the caller, whom the watchdog holds under the ticket.
     Task(Box<Task>, Ticket),
     /// Run a query between transactions.
     Read(Read),
-    /// Save a generation, which later runs must then exceed. Any `renumbering` of local events is saved with it.
+    /// Save a generation (the number of a run), which later runs must then exceed. Any `renumbering` of local events is
+    /// saved with it.
     Generation {
         generation: u64,
         renumbering: Option<Box<Renumbering>>,
@@ -78,7 +83,8 @@ impl Inbox {
         }
     }
 
-    /// Dequeues as many requests as fit into one transaction.
+    /// Dequeues as many tasks as fit into one transaction. It stops at a control request, which later tasks must not
+    /// overtake.
     pub(crate) fn fill(&mut self, requests: &Receiver<Request>) {
         while self.control.is_none() && self.tasks.len() < TASKS_MAX {
             match requests.try_recv() {
@@ -107,7 +113,8 @@ pub(crate) struct Progress {
     pub(super) ring_failure: Option<String>,
     /// The current error in saving the files of registered services.
     pub(crate) services_failure: Option<String>,
-    /// The next event id that the last run's clean shutdown stored, until a node runs on the store.
+    /// The next event id that the last run stored as the mark of its clean shutdown. It is held until a node runs on
+    /// the store, so that a start that fails earlier can put it back.
     pub(crate) shutdown_mark: Option<u64>,
     /// Whether the saved members are obsolete, even if this run finds no others.
     pub(crate) has_forgotten_cluster: bool,
@@ -196,10 +203,10 @@ impl Shared {
 
     /// Writes the keyring. A failed write is retried later.
     pub(crate) fn write_ring(&self, ring: &Keyring) -> io::Result<()> {
-        let Some(kept) = self.ring.get() else {
+        let Some(file) = self.ring.get() else {
             return Ok(());
         };
-        let outcome = kept.write(ring);
+        let outcome = file.write(ring);
         self.note_ring(&outcome);
         outcome
     }
@@ -207,17 +214,17 @@ impl Shared {
     /// Retries a failed keyring write if it is due or urgent, and records the result. Returns whether
     /// the keyring is saved.
     pub(super) fn settle_ring(&self, is_urgent: bool) -> bool {
-        let Some(kept) = self.ring.get() else {
+        let Some(file) = self.ring.get() else {
             return true;
         };
 
         // The running write and the retry are watched separately, so that each gets the watchdog's full timeout.
         let watched = self.watchdog.watch();
-        kept.wait_for_running_write();
+        file.wait_for_running_write();
         drop(watched);
 
         let _watched = self.watchdog.watch();
-        let Some(outcome) = kept.settle(is_urgent) else {
+        let Some(outcome) = file.settle(is_urgent) else {
             return false;
         };
         if outcome.is_ok() && self.progress().ring_failure.is_some() {
@@ -248,9 +255,9 @@ impl Shared {
     pub(crate) fn queue_arrivals(&self, arrivals: impl IntoIterator<Item = Arrival>) {
         let mut queue = self.arrivals();
         for arrival in arrivals {
-            let optional = matches!(&arrival, Arrival::Event(event)
+            let may_be_dropped = matches!(&arrival, Arrival::Event(event)
                 if event.delivery == Delivery::AtMostOnce);
-            if !optional || queue.len() < ARRIVALS_MAX {
+            if !may_be_dropped || queue.len() < ARRIVALS_MAX {
                 queue.push_back(arrival);
             }
         }
@@ -292,7 +299,7 @@ impl Shared {
         self.targets.load_full()
     }
 
-    /// Wakes the handler runners.
+    /// Wakes the tasks that perform the deliveries.
     pub(crate) fn wake_callers(&self) {
         self.calls.send_modify(|changes| *changes += 1);
     }

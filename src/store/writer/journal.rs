@@ -1,4 +1,6 @@
-//! Writes a log entry and its handler and webhook deliveries in one transaction.
+//! Writes an entry of the event log and its deliveries in one transaction.
+//!
+//! A *delivery* is a row of the table `call`, which queues the entry for one *target*, a handler or webhook.
 
 use std::sync::Arc;
 
@@ -25,10 +27,11 @@ pub(super) struct Journal<'a> {
     /// The member table, used to look up tags.
     snapshot: Arc<Snapshot>,
     shared: &'a Shared,
-    /// The last entry whose deliveries were queued.
-    told: u64,
-    /// Whether readers can get older entries from the database. If not, the frequent `member-updated` and
-    /// `service-health` entries are not stored.
+    /// The id up to which deliveries have been queued. A database that was rebuilt after damage gets the in-memory log
+    /// again, and those entries must not be delivered twice.
+    queued_upto: u64,
+    /// Whether the database holds entries that the in-memory log has dropped. It does so only if it has a size limit of
+    /// its own. If not, the frequent *routine* entries (`member-updated` and `service-health`) are not stored.
     has_history: bool,
 }
 
@@ -39,19 +42,19 @@ impl<'a> Journal<'a> {
         kept: &Kept,
         shared: &'a Shared,
     ) -> Self {
-        let told = shared.progress().told;
+        let queued_upto = shared.progress().told;
         Journal {
             transaction,
             targets,
             now: shared.clock.now(),
             snapshot: kept.snapshot.load_full(),
             shared,
-            told,
+            queued_upto,
             has_history: shared.retention().bytes.is_some(),
         }
     }
 
-    /// Writes the log entries after `written` and returns the last id.
+    /// Writes the entries of the node's in-memory log that follow the id `written`, and returns the last id.
     pub(super) fn catch_up(&self, kept: &Kept, mut written: u64) -> rusqlite::Result<u64> {
         loop {
             let page = kept.events.read(written, PAGE);
@@ -69,16 +72,17 @@ impl<'a> Journal<'a> {
     pub(crate) fn log(&self, entry: &LogEntry) -> rusqlite::Result<()> {
         if self.has_history || !entry.what.is_routine() {
             event_rows::log(self.transaction, entry, self.now)?;
+            // An event with an idempotency key is recorded as that key's holder. Routine entries have no key.
             winner_rows::write(self.transaction, entry, self.now)?;
         }
-        if self.targets.is_empty() || entry.id <= self.told {
+        if self.targets.is_empty() || entry.id <= self.queued_upto {
             return Ok(());
         }
-        self.call(entry)
+        self.queue_deliveries(entry)
     }
 
     /// Queues a delivery of `entry` to each target whose filter matches.
-    fn call(&self, entry: &LogEntry) -> rusqlite::Result<()> {
+    fn queue_deliveries(&self, entry: &LogEntry) -> rusqlite::Result<()> {
         let subject = self.subject(&entry.what);
         let matching = self.targets.iter();
         let mut matching = matching
@@ -101,6 +105,7 @@ impl<'a> Journal<'a> {
         Ok(())
     }
 
+    /// The properties of an entry that a target's filter examines.
     fn subject<'b>(&'b self, what: &'b Logged) -> Subject<'b> {
         Subject {
             tags: self.tags(what.member().as_str()).map(|tags| tags as _),

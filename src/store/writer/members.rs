@@ -16,10 +16,11 @@ use crate::util::mutex::locked;
 pub(super) struct WrittenMembers {
     /// In the order of [`member_rows`].
     rows: Vec<(NodeName, MemberRow)>,
-    /// The index of the snapshot that the rows came from. `None` until this run's first save.
+    /// The index (version) of the member table that the rows came from. `None` until this run's first save.
     index: Option<u64>,
     /// When the last-seen time was saved.
     seen: Option<Instant>,
+    /// The rest of what the next run needs, such as the join list and whether this node has left.
     run: Option<LastRun>,
 }
 
@@ -42,9 +43,11 @@ impl Writer {
         // way back to the cluster. The exception is a node that was told to forget them.
         let written = &self.written.members;
         let is_first_save = written.index.is_none();
+        // This is false until the node is ready, and while it still looks for the peers of its last run.
+        let has_joined = snapshot.knows_owners();
         if is_first_save
             && !self.shared.progress().has_forgotten_cluster
-            && !snapshot.knows_owners()
+            && !has_joined
             && member_rows(snapshot).next().is_none()
         {
             return Ok(());
@@ -83,8 +86,11 @@ impl Writer {
             rows::delete_member(&transaction, name)?;
         }
 
-        rows::note_time(&transaction, self.shared.clock, None)?;
+        // This time serves as the last-seen time of all running members. Only a clean shutdown saves an event id.
+        let next_event_id = None;
+        rows::note_time(&transaction, self.shared.clock, next_event_id)?;
         if new != old {
+            // Record since when each new member is known.
             stamps::stamp_members(&transaction)?;
         }
         if has_run_changed {
@@ -116,7 +122,7 @@ fn member_rows(snapshot: &Snapshot) -> impl Iterator<Item = (&NodeName, MemberRo
         let is_down = match member.status {
             // An isolated node cannot tell whether the member has failed.
             Status::Dead => !member.isolated_verdict,
-            // A member that is off for maintenance is not declared dead.
+            // A member that is off for maintenance stays suspect instead of being declared dead.
             Status::Suspect => member.maintenance_until.is_some(),
             Status::Alive | Status::Left => false,
         };

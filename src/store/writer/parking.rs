@@ -1,4 +1,7 @@
 //! Holds retries until the original request with their idempotency key has finished.
+//!
+//! A retry then runs again. It gets the stored response, or claims the key if the original has abandoned it. A *lease*
+//! is the time for which a request wants to hold the key.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +15,9 @@ type Parked = (Keyed, Duration, Reply);
 /// Waiting retries, and tasks that are ready for the next transaction.
 #[derive(Default)]
 pub(super) struct Parking {
+    /// The retries by scope (the client's identity) and key.
     parked: BTreeMap<(String, String), Vec<Parked>>,
+    /// The number of retries in `parked`.
     count: usize,
     ready: Vec<(Task, Waiting)>,
 }
@@ -24,7 +29,7 @@ impl Parking {
             self.sweep();
         }
         if self.count >= PARKED_MAX {
-            // An error means that the caller has gone.
+            // There is no room to wait, so report that the original still runs. An error means that the caller is gone.
             let _ = reply.send(Outcome::Running);
             return;
         }

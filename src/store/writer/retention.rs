@@ -30,8 +30,8 @@ const BATCH_ENTRIES_MAX: usize = 8192;
 /// The retention limits.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Retention {
-    /// How long user events are served to peers. Entries stay readable for at least
-    /// [`EVENT_AGE_MAX`].
+    /// How long user events are served to peers. Log entries expire only after the longer of this and
+    /// [`EVENT_AGE_MAX`], so that local clients can still read them.
     pub(crate) age: Duration,
     /// The size limit. `None` stores only the entries that the in-memory log holds.
     pub(crate) bytes: Option<u64>,
@@ -88,12 +88,13 @@ impl Pruner {
                 let cutoff = now.before(retention.age.max(EVENT_AGE_MAX));
                 self.first_to_keep(connection, limit, cutoff, log)?
             }
+            // The database only mirrors the in-memory log.
             None => Some(log.oldest()),
         };
         if let Some(keep_from) = keep_from {
             let copy_cutoff = now.before(retention.age);
             self.delete_before(connection, keep_from, copy_cutoff)?;
-            // SQLite reuses rowids after the highest ones are deleted.
+            // SQLite reuses rowids after the highest ones are deleted, and `measure` must not skip such new rows.
             self.measured = highest_rowids(connection)?;
         }
         if let Some(limit) = retention.bytes {
@@ -111,6 +112,7 @@ impl Pruner {
         }
     }
 
+    /// Adds the sizes of the rows that are new since the last call.
     fn measure(&mut self, connection: &Connection) -> rusqlite::Result<()> {
         let highest = highest_rowids(connection)?;
         if highest == self.measured {
@@ -168,12 +170,14 @@ impl Pruner {
             format!("delete from event where id < ?1 returning octet_length(body), {IS_ROUTINE}");
         let deletions = [
             (entries.as_str(), id.cast_signed()),
+            // Rowids follow the order of storage, so this also covers the copies before the last deleted entry.
             (
                 "delete from user_event where rowid <=
                  (select rowid from user_event where log_id < ?1 order by log_id desc limit 1)
                  returning length(payload), false",
                 id.cast_signed(),
             ),
+            // `kept_ms - lag_ms` is the time of storage on the store's clock.
             (
                 "delete from user_event where log_id is null and kept_ms - lag_ms < ?1
                  returning length(payload), false",
@@ -214,6 +218,8 @@ impl Pruner {
                 } else if excess == 0 {
                     return false;
                 }
+                // The entry is deleted, because it has expired or the log is too large. `excess` counts no routine
+                // entries, so deleting one does not reduce it.
                 if !entry.what.is_routine() {
                     excess = excess.saturating_sub(bytes as u64 + ROW_BYTES);
                 }

@@ -1,4 +1,7 @@
-//! The work that callers give to the writer, and the channels on which they await its results.
+//! The work that callers give to the database's writer thread, and the channels on which they await its results.
+//!
+//! A request with an idempotency key (`Keyed`) first claims the key and gets a `Token`. With that token it later
+//! stores its response, which retries then get, or abandons the key.
 
 use std::time::Duration;
 
@@ -11,7 +14,7 @@ use crate::store::outbox::Target;
 
 /// A unit of work in a transaction.
 pub(crate) enum Task {
-    /// Logs a local event that the node offers.
+    /// Numbers and logs an event that the local node publishes. `place` is its slot in the send queue.
     Accept { draft: Draft, place: Place },
     /// Logs a client's event, and stores the response under its idempotency key, if it has one.
     Post(Post),
@@ -25,20 +28,21 @@ pub(crate) enum Task {
     },
     /// Releases a claimed key without a response.
     Abandon { keyed: Keyed, token: Token },
-    /// Runs other SQL, such as that of the outbox.
+    /// Runs other SQL, such as that on the queues of handlers and webhooks.
     Job(Job),
     /// A job without a caller.
     Record(Job),
 }
 
 impl Task {
-    /// Whether the task is skipped once its caller has been told of a failure. The other tasks record something that
-    /// has already happened, so they run anyway.
+    /// Whether the task is skipped once its caller has been told of a failure, as happens while the disk hangs. The
+    /// other tasks record something that has already happened, so they run anyway.
     pub(crate) fn needs_caller(&self) -> bool {
         self.can_be_undone() || matches!(self, Task::Job(_))
     }
 
-    /// Whether [`Work`] lists the task's rows, so that a later transaction can delete them.
+    /// Whether the writer keeps track of the task's rows, so that it can delete them if they were committed although
+    /// the caller was told of a failure.
     pub(super) fn can_be_undone(&self) -> bool {
         matches!(
             self,
@@ -53,6 +57,7 @@ pub(crate) enum Waiting {
     Outcome(Reply),
     /// A request that may wait for another one under its key.
     Begin(Keyed, Duration, Reply),
+    /// The caller of `Complete` or `Abandon`, which learns whether the task took effect.
     Done(oneshot::Sender<bool>),
     /// Passes on the result of a job after the commit.
     Job(Box<dyn FnOnce() + Send>),

@@ -1,5 +1,8 @@
-//! Finds the frames (records of one page each) that a write-ahead log has in use. SQLite reuses the file after a
-//! checkpoint, so only those with the header's salt count. See <https://sqlite.org/fileformat2.html#walformat>.
+//! Finds the frames (records of one page each) that a write-ahead log has in use.
+//!
+//! After a checkpoint, SQLite overwrites the file from its start, so old frames may follow the current ones. It then
+//! changes the *salt*, a number that the file's header holds and each frame repeats. A frame is in use only if the two
+//! salts match. See <https://sqlite.org/fileformat2.html#walformat>.
 
 use std::fs::File;
 use std::io;
@@ -14,6 +17,7 @@ use crate::store::sqlite::page_cache::{block_bytes, read_from_disk};
 const HEADER_BYTES: usize = 32;
 const FRAME_HEADER_BYTES: usize = 24;
 
+/// The file's header. Bytes `8..12` hold the page size, and bytes `16..24` the salt.
 struct Header([u8; HEADER_BYTES]);
 
 impl Header {
@@ -23,7 +27,7 @@ impl Header {
         HEADER_BYTES as u64 + frame * (FRAME_HEADER_BYTES as u64 + u64::from(page_bytes))
     }
 
-    /// Whether a frame has this header's salt.
+    /// Whether a frame's salt, in its bytes `8..16`, is that of this header.
     fn owns(&self, frame_header: &[u8; FRAME_HEADER_BYTES]) -> bool {
         frame_header[8..16] == self.0[16..24]
     }
@@ -42,7 +46,7 @@ pub(super) fn last_frames(log: &Path) -> io::Result<Range<u64>> {
     let file = File::open(log)?;
     let length = file.metadata()?.len();
     let Ok(header) = read(&file, log, 0).map(Header) else {
-        // Without the header, the whole file counts as in use.
+        // Without the header, the whole file counts as in use, and its last byte stands in for the last frame.
         return Ok(length.saturating_sub(1)..length);
     };
 
@@ -52,6 +56,7 @@ pub(super) fn last_frames(log: &Path) -> io::Result<Range<u64>> {
         match read(&file, log, offset) {
             Ok(frame) if header.owns(&frame) => start = offset,
             Ok(_) => return Ok(start..offset),
+            // This frame may be in use or not. A later one may tell.
             Err(_) => {}
         }
     }
@@ -67,6 +72,7 @@ pub(super) fn first_unreadable(log: &Path, range: Range<u64>) -> Option<u64> {
     };
 
     let found = (range.start / block_bytes..range.end.div_ceil(block_bytes)).find(is_unreadable)?;
+    // The run may begin before `range`.
     let first = (0..found).rev().take_while(is_unreadable).last();
     Some(first.unwrap_or(found) * block_bytes)
 }
