@@ -58,6 +58,7 @@ impl Observer for Telemetry {
     }
 
     fn service_health(&self, _event: &HealthEvent) {
+        // Count the entry that this change adds to the event log.
         self.metrics.logged(HEALTH_KIND);
     }
 

@@ -1,6 +1,6 @@
 //! Monotonic time for the protocol core, supplied by the caller.
 //!
-//! This module never reads a clock. The driver converts real time and the simulator supplies
+//! This module never reads a clock. A running node converts real time and the simulator supplies
 //! virtual time; the origin is arbitrary. The standard library's `Instant` cannot be built from a
 //! number, so runs that used it could not be replayed.
 

@@ -3,21 +3,22 @@
 //! ```text
 //!  0      2        3            4         8      9
 //!  +------+--------+------------+---------+------+----------------------+
-//!  | "rM" | version| flags, key | cluster | type | body (bincode)       |
+//!  | "rM" | version| key        | cluster | type | body (bincode)       |
 //!  +------+--------+------------+---------+------+----------------------+
 //! ```
 //!
-//! If the cluster has keys, frames are encrypted; see the `sealing` module for that layout.
+//! This is an unencrypted frame, whose `key` byte is 0. It may have a checksum; see the `checksum` module. If the
+//! cluster has keys, frames are encrypted, or *sealed*; see the `sealing` module for that layout.
 //!
 //! `cluster` is a hash of the cluster's name, so that two clusters that meet on a recycled address
-//! cannot read each other (hashicorp/memberlist#241, grafana/mimir#6187). Over a stream each frame
+//! cannot read each other (hashicorp/memberlist#241, grafana/mimir#6187). Over TCP each frame
 //! is preceded by its length in four big-endian bytes.
 //!
 //! Bodies use bincode 2's standard encoding (little endian, variable-length integers) through its native derive. This
 //! module adds what untrusted input needs: each list has a limit that is checked before allocating, each body has a
-//! memory limit, trailing bytes are refused, no type is recursive, and no list element is empty. Most pings and acks
-//! are written and read by hand, to the same bytes. This module is the only user of bincode; golden bytes in its tests
-//! pin the format.
+//! memory limit, trailing bytes are refused, no type is recursive, and no list has zero-sized elements. For speed,
+//! most pings and acks are written and read by hand, to the same bytes. This module is the only user of bincode; golden
+//! bytes in its tests pin the format.
 
 mod checkpoint;
 mod codec;
@@ -89,7 +90,8 @@ pub const HEADER_BYTES: usize = 9;
 pub const SEALING_BYTES: usize = 40;
 /// Largest frame on a stream, its length prefix excluded.
 pub const STREAM_FRAME_BYTES_MAX: usize = 256 * 1024;
-/// The message type of the lock service's long-lived TCP channels, which the driver handles without the core.
+/// The message type of the lock service's long-lived TCP channels. They bypass the protocol core, so no `Message` has
+/// this type.
 pub(crate) const CHANNEL_MESSAGE_TYPE: u8 = 64;
 
 // These keep the uses of `keyed_hash` apart.
@@ -149,7 +151,7 @@ pub fn encode(cluster: ClusterTag, message: &Message) -> Vec<u8> {
     bytes
 }
 
-/// A header without a message type, which never decodes as a message.
+/// A bare header. Its message type is 0, which no message has, so it never decodes as one.
 #[must_use]
 pub fn head(cluster: ClusterTag) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(HEADER_BYTES);
@@ -160,7 +162,8 @@ pub fn head(cluster: ClusterTag) -> Vec<u8> {
 fn put_head(cluster: ClusterTag, kind: u8, bytes: &mut Vec<u8>) {
     let [m0, m1] = MAGIC;
     let [c0, c1, c2, c3] = cluster.0;
-    let head: [u8; HEADER_BYTES] = [m0, m1, VERSION, 0, c0, c1, c2, c3, kind];
+    let no_key = 0;
+    let head: [u8; HEADER_BYTES] = [m0, m1, VERSION, no_key, c0, c1, c2, c3, kind];
     bytes.extend_from_slice(&head);
 }
 
@@ -189,8 +192,8 @@ fn split_frame(cluster: ClusterTag, bytes: &[u8]) -> Result<(u8, &[u8]), DecodeE
     Ok((header[HEADER_BYTES - 1], body))
 }
 
-/// The digest that stands in for large `metadata` in gossip. Pass the metadata in the form that a record carries. This
-/// encodes all of it, so it is not cheap.
+/// The digest that stands in for large `metadata` in gossip. Pass the metadata in the form that a record carries, as
+/// `packing::pack` returns it. This encodes all of it, so it is not cheap.
 #[must_use]
 pub fn metadata_digest(metadata: &Metadata) -> MetadataDigest {
     let bytes = encodings::metadata_bytes(metadata);
@@ -213,7 +216,7 @@ pub fn gossiped_event_bytes(event: &GossipedEvent) -> usize {
     codec::encoded_bytes(event)
 }
 
-/// Bytes that `event` adds to a message; at most 65,536 and some 300 more.
+/// Bytes that `event` adds to a message; at most 65,536 for its payload and some 300 for the rest.
 #[must_use]
 pub fn event_bytes(event: &UserEvent) -> usize {
     codec::encoded_bytes(event)
@@ -236,7 +239,7 @@ pub fn event_head_bytes(head: &EventHead) -> usize {
     codec::encoded_bytes(head)
 }
 
-/// Bytes that `holders` adds to a message, beyond the one byte that an empty value takes.
+/// Bytes that `holders` takes in a message, including the one byte that an empty value takes too.
 #[must_use]
 pub fn holder_bytes(holders: &Holders) -> usize {
     codec::encoded_bytes(holders)

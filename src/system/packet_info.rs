@@ -1,4 +1,7 @@
 //! Reads and sets the local address of a datagram (`IP_PKTINFO`, `IPV6_PKTINFO`).
+//!
+//! A socket that listens on all addresses needs this to reply from the address that the peer contacted. Otherwise the
+//! kernel picks the source by route, and the peer's firewall or NAT may not recognise the reply.
 
 pub(crate) use platform::{enable, try_receive, try_send};
 
@@ -56,6 +59,7 @@ mod platform {
             });
             let local = message.cmsgs()?.find_map(|control| match control {
                 ControlMessageOwned::Ipv4PacketInfo(info) => {
+                    // `s_addr` is already in network byte order.
                     Some(info.ipi_addr.s_addr.to_ne_bytes().into())
                 }
                 ControlMessageOwned::Ipv6PacketInfo(info) => Some(info.ipi6_addr.s6_addr.into()),
@@ -85,6 +89,7 @@ mod platform {
                 .map_err(io::Error::from)
         };
 
+        // The interface index 0 means any. IPv4 takes the source from `ipi_spec_dst`, and ignores `ipi_addr`.
         match source {
             IpAddr::V4(ip) => send(ControlMessage::Ipv4PacketInfo(&in_pktinfo {
                 ipi_ifindex: 0,

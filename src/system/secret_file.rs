@@ -26,7 +26,7 @@ pub struct CredentialError {
     /// Counted from 1.
     pub(crate) line: Option<usize>,
     pub(crate) problem: String,
-    /// Whether the file could not be read for a reason that may pass.
+    /// Whether the file could not be read for a reason that may be temporary, such as a volume not yet mounted.
     pub(crate) unavailable: bool,
     /// Whether the problem is in reading the file, which depends on the user, and not in its contents.
     pub(crate) is_about_access: bool,
@@ -120,7 +120,8 @@ pub(crate) fn read_lossy(
         Reader::this_process(),
     )?;
 
-    // Allocate once: a growing buffer would leave copies of the secret in freed memory.
+    // Allocate once: a growing buffer would leave copies of the secret in freed memory. The extra byte reveals a file
+    // that is too large.
     let mut bytes = Zeroizing::new(Vec::with_capacity(bytes_max + 1));
     let limit = bytes_max as u64 + 1;
     file.take(limit).read_to_end(&mut bytes).map_err(unread)?;
@@ -189,16 +190,17 @@ impl Reader {
     }
 }
 
-/// The permission bits that a file of `owner` must not have. Root may share one with the group of
-/// another user: service managers and orchestrators hand secrets out that way.
-fn forbidden(owner: u32, reader: Reader) -> u32 {
+/// The permission bits that a file of `owner` must not have. A file of root may be readable by its group if the reader
+/// is another user, because service managers and orchestrators hand secrets out that way.
+fn forbidden_bits(owner: u32, reader: Reader) -> u32 {
     match owner == ROOT && reader != Reader::Root {
         true => OTHERS_BUT_GROUP_READS,
         false => OTHERS,
     }
 }
 
-/// The steps that let `reader` use a file of `owner`. Root shares its file through the group, if that is known.
+/// The advice that lets `reader` use a file of `owner`. A file of root keeps its owner and is shared with the reader's
+/// group, if that group is known.
 fn remedy(path: &Path, owner: u32, reader: Reader) -> String {
     let (user, group, needs_new_owner) = match reader {
         Reader::Root => ("root".into(), "root".into(), false),
@@ -207,7 +209,7 @@ fn remedy(path: &Path, owner: u32, reader: Reader) -> String {
     };
     let is_for_group = owner == ROOT && matches!(reader, Reader::User { .. });
 
-    // The mount may be that of a secret in a container, or the sandbox of a service manager.
+    // `chmod` would fail on a read-only mount, such as a secret in a container or the sandbox of a service manager.
     if statvfs(path).is_ok_and(|mount| mount.f_flag.contains(StatVfsMountFlags::RDONLY)) {
         let (wanted, fields) = match is_for_group {
             true => (format!("0440 and group {group}"), "defaultMode and fsGroup"),
@@ -246,7 +248,7 @@ fn check(
     let mode = metadata.mode() & 0o777;
     let problem = if access == Access::Owner && !metadata.is_file() {
         NOT_REGULAR.to_owned()
-    } else if access != Access::Any && mode & forbidden(metadata.uid(), reader) != 0 {
+    } else if access != Access::Any && mode & forbidden_bits(metadata.uid(), reader) != 0 {
         let remedy = remedy(path, metadata.uid(), reader);
         format!("has mode {mode:03o}, which gives other users access; {remedy}")
     } else {
@@ -297,7 +299,7 @@ mod tests {
             ROOT => Reader::Root,
             _ => Reader::User { user, group: 9 },
         };
-        let allowed = |mode: u32, owner, user| mode & forbidden(owner, reader(user)) == 0;
+        let allowed = |mode: u32, owner, user| mode & forbidden_bits(owner, reader(user)) == 0;
         for (owner, user) in [(0, 0), (7, 7), (8, 7)] {
             assert!(allowed(0o600, owner, user) && allowed(0o400, owner, user));
             assert!(!allowed(0o640, owner, user), "{owner} {user}");

@@ -49,7 +49,7 @@ counters! {
         "reason",
         "Connections and requests that the HTTP interface refused, by reason."
     ): Refusal {
-        /// The longest-idle connection was evicted to free a slot.
+        /// A connection was closed because it had stalled, or to free its slot for another.
         Slow = "slow",
         /// The source address reached its connection limit.
         Share = "share",
@@ -112,7 +112,7 @@ counters! {
         NoName = "no-name",
         /// Another zone or class, or a zone transfer (REFUSED).
         Refused = "refused",
-        /// A recursor's response for another zone.
+        /// A recursor, an upstream DNS server, has responded for a name outside the zone.
         Forwarded = "forwarded",
         /// No recursor responded for a name outside the zone (SERVFAIL).
         ForwardFailed = "forward-failed",

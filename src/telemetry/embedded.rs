@@ -1,4 +1,4 @@
-//! Metrics for an embedded node.
+//! Metrics for a node that is embedded in another program as a library.
 
 use std::sync::Arc;
 
@@ -21,6 +21,7 @@ impl Observer for Metered {
     }
 
     fn service_health(&self, event: &HealthEvent) {
+        // Count the entry that this change adds to the event log.
         self.metrics.logged(HEALTH_KIND);
         self.next.service_health(event);
     }
@@ -56,6 +57,7 @@ impl Metrics {
         let node = prepared.start().await?;
         let converged = node.converged();
         let metrics = Arc::clone(self);
+        // `upkeep` never returns, so the task ends with `measure_convergence`, when the node stops.
         spawn_boxed(async move {
             tokio::select! {
                 () = measure_convergence(converged, Arc::clone(&metrics)) => {}

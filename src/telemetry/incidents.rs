@@ -1,4 +1,8 @@
 //! Recent incidents that leave no trace in the member table. The agent reports a problem if they recur.
+//!
+//! A member *refutes* a suspect or dead verdict by showing that its process still runs. A *stall* is a time in which
+//! this process did not run, which shows as a late timer. Long stalls count as incidents. Shorter ones matter if they
+//! are frequent, so the lengths of stalls are also added up.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -17,7 +21,7 @@ pub(crate) const RESTART_TIME: Duration = Duration::from_secs(60);
 pub(crate) const STALLS_WINDOW: Duration = Duration::from_mins(2);
 /// A running member refutes a suspicion sooner than this, so a longer one shows that it was paused.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
-/// The lateness of timers from which the agent counts as stalled.
+/// The lateness of timers from which a stall is an incident.
 const STALL_MIN: Duration = Duration::from_secs(1);
 /// The lateness of a timer from which it counts towards [`Incidents::stalled_for`].
 const COUNTED_LATENESS_MIN: Duration = Duration::from_millis(250);
@@ -53,16 +57,19 @@ enum DepartureKind {
 #[derive(Clone, Default)]
 pub(crate) struct Incidents {
     recent: VecDeque<(Instant, Incident)>,
+    /// The latest departure of each member. It keeps a planned restart from counting as a crash.
     departures: BTreeMap<NodeName, Departure>,
     /// The members that have been alive during this run and are now suspect or dead, with the time.
     failures: BTreeMap<NodeName, Instant>,
     /// The member that has just refuted a verdict. Its next event is that return, and must not count as a crash.
     refuting: Option<NodeName>,
     sends: VecDeque<(Instant, SendFailures)>,
+    /// The late timers that `stalled_for` adds up, with their capped lateness.
     stalls: VecDeque<(Instant, Duration)>,
 }
 
-/// The length of the stall that `event` reveals.
+/// The length of the stall that `event` reveals, if it is long enough to be an incident. `StartedOver` reports a
+/// suspension so long that the node has discarded its member table.
 pub(super) fn stall(event: &Event) -> Option<Duration> {
     match *event {
         Event::Late(length) | Event::StartedOver { slept: length } if length >= STALL_MIN => {
@@ -111,6 +118,7 @@ impl Incidents {
                     .filter(|departure| !departure.has_returned)
                 {
                     Some(departure) => departure.has_returned = true,
+                    // The member had left, although this node has no record of the departure.
                     None if from == Status::Left => {}
                     None => self.add(Instant::now(), Incident::Crash(member.clone())),
                 }
@@ -197,7 +205,7 @@ impl Incidents {
         self.stalls.iter().map(|&(_, length)| length).sum()
     }
 
-    /// The recent intervals with failed sends.
+    /// The recent reports of failed sends. Each covers one interval.
     pub(crate) fn send_failures(&self) -> impl Iterator<Item = &SendFailures> {
         self.sends.iter().map(|(_, failures)| failures)
     }

@@ -1,4 +1,6 @@
-//! Logs protocol events: membership changes and clock problems. The node logs its own condition itself.
+//! Logs protocol events, such as membership changes and clock problems, on a thread of its own.
+//!
+//! Name conflicts and isolation are left out, because the node logs those conditions itself.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -48,6 +50,7 @@ impl Journal {
 /// Filters out the frequent events that would wake the thread for nothing.
 fn is_logged(event: &Event) -> bool {
     match event {
+        // A change of tags or services is logged only at the debug level.
         Event::Member(change) if is_metadata_update(change) => {
             LevelFilter::current() >= LevelFilter::DEBUG
         }
@@ -70,6 +73,7 @@ fn write(queue: &Receiver<Box<Event>>, dropped: &AtomicU64) {
                     "resumed after a long suspension; cleared the member table and rejoining"
                 );
             }
+            // This node has left, and had nobody to notify.
             Event::LeaveCompleted { expected: 0, .. } => {}
             Event::LeaveCompleted {
                 acknowledged,
@@ -96,8 +100,8 @@ fn write(queue: &Receiver<Box<Event>>, dropped: &AtomicU64) {
     }
 }
 
-fn log_skew(seconds: i32, wrong: bool) {
-    if wrong {
+fn log_skew(seconds: i32, exceeds_limit: bool) {
+    if exceeds_limit {
         tracing::warn!(
             ahead_seconds = seconds,
             "the system clock differs from the cluster's; failure detection is unaffected, but \

@@ -70,7 +70,7 @@ const BUILD_INFO: &str = "rumord_build_info";
 const RTT_BUCKETS: [f64; 12] = [
     0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0,
 ];
-/// From the shortest pause tolerance to far beyond the longest default.
+/// From the shortest silence that the failure detector tolerates to far beyond the longest default.
 const DETECTION_BUCKETS: [f64; 12] = [
     1.0, 2.0, 2.5, 3.0, 4.0, 5.0, 5.5, 6.0, 7.0, 10.0, 15.0, 30.0,
 ];
@@ -91,20 +91,23 @@ const COMMIT_BUCKETS: [f64; 12] = [
     0.000_05, 0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.1, 0.5, 2.5,
 ];
 
-/// The metrics of one agent. Not the process-wide recorder, so that a program can hold several.
+/// The metrics of one agent. They have their own recorder instead of the process-wide one, so that a program can run
+/// several agents.
 pub struct Metrics {
     recorder: Arc<PrometheusRecorder>,
     probe_rtt: Histogram,
     detection: Histogram,
     convergence: Histogram,
     lateness: Histogram,
+    /// The times for which running members were wrongly listed as suspect, and as dead.
     mistake_suspect: Histogram,
     mistake_dead: Histogram,
     /// One for each kind of event.
     events: Vec<(&'static str, Counter)>,
     counters: Counters,
+    /// Recent pauses, crashes and stalls. They are not exported; the agent reports a problem if they recur.
     incidents: Mutex<Incidents>,
-    /// The length of the latest stall.
+    /// The length of the latest stall, a time in which this process did not run.
     pub(crate) stalls: watch::Sender<Duration>,
 }
 
@@ -116,6 +119,7 @@ impl Metrics {
         let metrics = with_local_recorder(&*recorder, || {
             describe::all();
             transfers::register();
+            // A series is exported only once it is registered, so give each its initial value.
             if cfg!(feature = "locks") {
                 LockGauges::default().record();
             }
@@ -181,12 +185,13 @@ impl Metrics {
             Event::Member(change) => {
                 self.incidents().on_member(change);
                 self.logged(change.kind.as_str());
-                // The detection time is measured only for deaths that this node declared itself.
-                let verdict = change
+                // The detection time is measured only for deaths that this node declared itself (the rule "own"), and
+                // not for those that it learnt by gossip.
+                let own_verdict = change
                     .evidence
                     .as_ref()
                     .filter(|evidence| evidence.rule == "own");
-                if let (EventKind::MemberDead, Some(evidence)) = (change.kind, verdict) {
+                if let (EventKind::MemberDead, Some(evidence)) = (change.kind, own_verdict) {
                     self.detection.record(evidence.silence.as_secs_f64());
                 }
             }
@@ -216,7 +221,7 @@ impl Metrics {
         text
     }
 
-    /// Folds recorded samples into histograms.
+    /// Folds recorded samples into histograms, and drops expired incidents.
     pub fn upkeep(&self) {
         self.recorder.handle().run_upkeep();
         self.incidents().expire();
@@ -231,14 +236,14 @@ impl Metrics {
         label.counter(&self.counters)
     }
 
-    /// Counts an entry of the log.
+    /// Counts an entry of the event log.
     pub(crate) fn logged(&self, kind: &str) {
         if let Some((_, counter)) = self.events.iter().find(|(label, _)| *label == kind) {
             counter.increment(1);
         }
     }
 
-    /// Records the result of a reload.
+    /// Records the result of reloading the configuration.
     pub(crate) fn reloaded(&self, succeeded: bool) {
         self.recording(|| gauge!(RELOAD_FAILING).set(f64::from(u8::from(!succeeded))));
     }
@@ -249,7 +254,7 @@ impl Metrics {
     }
 }
 
-/// Sets the gauges of pending deliveries to handlers and webhooks, and of parked ones, which await an operator.
+/// Sets the gauges of *calls*, which are deliveries to handlers and webhooks. Parked ones await an operator.
 fn set_calls((waiting, parked): (u64, u64)) {
     gauge!(QUEUE_LENGTH, "queue" => "calls").set(waiting as f64);
     gauge!(QUEUE_LENGTH, "queue" => "parked-calls").set(parked as f64);
@@ -290,6 +295,7 @@ fn export(snapshot: &Snapshot) {
         gauge!(MEMBERS, "status" => status.as_str()).set(snapshot.count(status) as f64);
     }
 
+    // The share of alive members that are known to have the same member table as this node.
     let agreement = &snapshot.agreement;
     let ratio = agreement.agree as f64 / agreement.alive.max(1) as f64;
     gauge!(AGREEMENT_RATIO).set(ratio);
@@ -306,6 +312,8 @@ fn export(snapshot: &Snapshot) {
     for (queue, length) in snapshot.node.queues {
         gauge!(QUEUE_LENGTH, "queue" => queue.as_str()).set(length as f64);
     }
+    // "store" counts the unwritten entries of the event log, "arrivals" the unwritten events received, and "events" the
+    // local events that await broadcast.
     let store = &snapshot.node.store;
     gauge!(QUEUE_LENGTH, "queue" => "store").set(store.unsaved_events as f64);
     gauge!(QUEUE_LENGTH, "queue" => "arrivals").set(store.unsaved_arrivals as f64);
@@ -349,6 +357,7 @@ fn export_exchanges(stats: &Stats) {
 fn export_traffic(stats: &Stats) {
     for &direction in Direction::ALL {
         for &transport in Transport::ALL {
+            // Some kinds share a label, so add their counts up first.
             let mut counts = std::collections::BTreeMap::<_, u64>::new();
             for &kind in MessageKind::ALL {
                 *counts.entry(kind.counted_as()).or_default() +=

@@ -52,8 +52,9 @@ impl LeakyBucket {
 /// may overdraw the burst; the next has to wait.
 #[derive(Clone, Debug)]
 pub struct TokenBucket {
+    /// The withdrawn tokens, as the time needed to refill them. Each adds `1 / rate` seconds.
     spent: LeakyBucket,
-    /// The part of the level below a nanosecond, in units of `1 / rate` ns.
+    /// The part of that time below a nanosecond, in units of `1 / rate` ns. Carrying it over keeps the rate exact.
     remainder: u64,
     rate: u64,
     burst: u64,
@@ -73,9 +74,12 @@ impl TokenBucket {
 
     /// Withdraws `tokens`.
     pub fn take(&mut self, now: Instant, tokens: usize) {
-        if self.spent.empty_at < now {
+        let is_refilled = self.spent.empty_at < now;
+        if is_refilled {
             self.remainder = 0;
         }
+
+        // The cost is in units of `1 / rate` ns, in which a token is worth `NANOS_PER_SECOND`.
         let cost = NANOS_PER_SECOND
             .saturating_mul(tokens as u64)
             .saturating_add(self.remainder);
@@ -86,11 +90,14 @@ impl TokenBucket {
     /// The time until the bucket is no longer overdrawn, to the nearest nanosecond.
     #[must_use]
     pub fn wait(&self, now: Instant) -> Duration {
-        if self.spent.empty_at < now {
+        let is_refilled = self.spent.empty_at < now;
+        if is_refilled {
             return Duration::ZERO;
         }
-        // The level is in units of `1 / rate` ns, and `(rate - 1) / 2` rounds the division below. Half a nanosecond
-        // rounds down, so that a caller that has waited for the result gets zero next time.
+
+        // The wait is the part of the level that exceeds the burst. Both are in units of `1 / rate` ns here.
+        // Adding `(rate - 1) / 2` makes the final division round to the nearest nanosecond. An exact half rounds
+        // down, so that a caller that has waited for the result gets zero next time.
         let level = nanos(self.spent.level(now))
             .saturating_mul(self.rate)
             .saturating_add(self.remainder + (self.rate - 1) / 2);

@@ -166,20 +166,21 @@ impl<K: Ord, V> SortedMap<K, V> {
     /// The start and end indexes of `range`.
     fn bounds(&self, range: &impl RangeBounds<K>) -> (usize, usize) {
         let before = |key: &K| self.search(key).unwrap_or_else(|index| index);
-        let behind = |key: &K| {
+        let after = |key: &K| {
             self.search(key)
                 .map_or_else(|index| index, |index| index + 1)
         };
         let from = match range.start_bound() {
             Bound::Included(key) => before(key),
-            Bound::Excluded(key) => behind(key),
+            Bound::Excluded(key) => after(key),
             Bound::Unbounded => 0,
         };
         let to = match range.end_bound() {
-            Bound::Included(key) => behind(key),
+            Bound::Included(key) => after(key),
             Bound::Excluded(key) => before(key),
             Bound::Unbounded => self.len(),
         };
+        // A reversed range is empty.
         (from, to.max(from))
     }
 }
@@ -329,10 +330,11 @@ pub(crate) fn outer_join<I: IntoIterator>(
 ) -> impl Iterator<Item = [Option<I::Item>; 2]> {
     let (mut left, mut right) = (left.into_iter().peekable(), right.into_iter().peekable());
     iter::from_fn(move || {
-        let first = left.peek().zip(right.peek()).map(|(a, b)| order(a, b));
+        // Take the lesser item, or both if they are equal. Once one side has ended, `heads` is `None`.
+        let heads = left.peek().zip(right.peek()).map(|(a, b)| order(a, b));
         let pair = [
-            left.next_if(|_| first.is_none_or(|ordering| ordering.is_le())),
-            right.next_if(|_| first.is_none_or(|ordering| ordering.is_ge())),
+            left.next_if(|_| heads.is_none_or(|ordering| ordering.is_le())),
+            right.next_if(|_| heads.is_none_or(|ordering| ordering.is_ge())),
         ];
         pair.iter().any(Option::is_some).then_some(pair)
     })

@@ -20,6 +20,7 @@ pub(crate) struct Malformed(pub(crate) String);
 
 /// Decodes UTF-8, or UTF-16 after a byte order mark, which Windows PowerShell writes. The mark is removed.
 pub(crate) fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, Malformed> {
+    // This call follows a byte order mark by itself. Its last result tells whether there were invalid bytes.
     match encoding_rs::UTF_8.decode(bytes) {
         (text, _, false) => Ok(text),
         (text, _, true) => Err(Malformed(text.into_owned())),

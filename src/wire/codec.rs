@@ -51,13 +51,13 @@ pub(super) fn encoded_bytes<T: Encode>(value: &T) -> usize {
 pub(super) fn decode<T: Decode<()>>(bytes: &[u8], carrier: Carrier) -> Result<T, DecodeError> {
     let mut decoder = DecoderImpl::new(SliceReader::new(bytes), BOUNDED, ());
     if carrier == Carrier::Datagram {
-        // The limit is part of the decoder's type. Claiming part of it up front lets one type serve
-        // both transports and halves the generated code.
-        let rest = STREAM_MEMORY_MAX - DATAGRAM_MEMORY_MAX;
-        let claimed = decoder.claim_bytes_read(rest);
+        // The limit is part of the decoder's type, and a second type would double the generated code. So a
+        // datagram uses the stream's decoder, with all but the datagram's limit marked as used.
+        let excess = STREAM_MEMORY_MAX - DATAGRAM_MEMORY_MAX;
+        let claimed = decoder.claim_bytes_read(excess);
         debug_assert!(claimed.is_ok(), "the claim is below the limit: {claimed:?}");
     }
     let value = T::decode(&mut decoder).map_err(|_| DecodeError::Malformed)?;
-    let is_all = decoder.reader().peek_read(1).is_none();
-    is_all.then_some(value).ok_or(DecodeError::Malformed)
+    let is_exhausted = decoder.reader().peek_read(1).is_none();
+    is_exhausted.then_some(value).ok_or(DecodeError::Malformed)
 }

@@ -54,7 +54,8 @@ macro_rules! wire_as {
     };
 }
 
-/// The decoding half of [`wire_as`], for types that are encoded without copying them.
+/// The decoding half of [`wire_as`]. It serves types that implement `Encode` by hand, because a conversion would copy
+/// their content.
 macro_rules! decode_as {
     ($type:ty => $wire:ty, $from:expr) => {
         impl<C> Decode<C> for $type {
@@ -180,6 +181,8 @@ wire_as!(
 type KeyOnWire = (KeyId, Stamp, bool, Option<[u8; KEY_BYTES]>);
 
 wire_as!(
+    // The entries; the primary key and when it became primary; the timestamp count up to which removed keys may have
+    // been pruned.
     Keyring => (List<KeyOnWire, KEYRING_ENTRIES_MAX>, (KeyId, Stamp), u64),
     |ring| {
         let secret = |entry: &KeyringEntry| entry.key.as_ref().map(|key| *key.secret());
@@ -284,7 +287,8 @@ wire_as!(
     })
 );
 
-/// Metadata without generation and node id, which the accompanying status claim carries.
+/// Metadata: its version, the address, tags, services, supported wire versions and maintenance window. The generation
+/// and the node id are left out, because the accompanying status claim carries them.
 type MetadataOnWire = (
     u32,
     SocketAddr,
@@ -301,25 +305,24 @@ fn millis(length: Duration) -> u32 {
     u32::try_from(length.as_millis()).unwrap_or(u32::MAX)
 }
 
-fn window_to_wire(window: &MaintenanceWindow, left: Duration) -> WindowOnWire {
+fn window_to_wire(window: &MaintenanceWindow, remaining: Duration) -> WindowOnWire {
     let reason = window.reason.as_bytes().to_vec().into();
-    (millis(window.length), reason, millis(left))
+    (millis(window.length), reason, millis(remaining))
 }
 
 fn window_from_wire(
-    (length, reason, left): WindowOnWire,
+    (length, reason, remaining): WindowOnWire,
 ) -> Result<(MaintenanceWindow, Duration), &'static str> {
     let reason = String::from_utf8(reason.into_vec()).map_err(|_| "a reason is not UTF-8")?;
     let window = MaintenanceWindow {
         length: Duration::from_millis(length.into()),
         reason,
     };
-    // The remaining time cannot exceed the duration.
-    let left = Duration::from_millis(left.into()).min(window.length);
-    Ok((window, left))
+    let remaining = Duration::from_millis(remaining.into()).min(window.length);
+    Ok((window, remaining))
 }
 
-/// Encodes `metadata` without the remaining maintenance time, so all nodes get the same bytes.
+/// Encodes `metadata` for hashing. The remaining maintenance time is set to zero, so all nodes get the same bytes.
 pub(super) fn metadata_bytes(metadata: &Metadata) -> Vec<u8> {
     let wire = metadata_to_wire(metadata, Duration::ZERO);
     let mut bytes = Vec::with_capacity(encoded_bytes(&wire));

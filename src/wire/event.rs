@@ -1,7 +1,8 @@
 //! User event messages: gossip, acknowledgements, high-water marks (heads) and fetches over TCP.
 //!
-//! The *origin* is the member that published an event. Its events of one generation and delivery guarantee form a
-//! *sequence*, or *series*.
+//! The *origin* is the member that published an event. A *generation* is one run of its process. Its events of one
+//! generation and delivery guarantee form a *sequence*, or *series*, in which they are numbered. A member's *head* in a
+//! sequence is the number up to which it has no gaps.
 //!
 //! ```text
 //!  gossip     A --Events------> some   in rounds; receivers forward events that are new to them
@@ -31,7 +32,7 @@ use crate::member::{
 pub const EVENTS_PER_MESSAGE_MAX: usize = 1024;
 /// Maximum heads per message, chosen to fit a stream frame.
 pub const EVENT_HEADS_MAX: usize = 8192;
-/// Maximum spans per request.
+/// Maximum ranges of events per request.
 pub const EVENT_SPANS_MAX: usize = 64;
 /// Maximum ages stated for one sequence.
 pub(crate) const EVENT_AGES_MAX: usize = 128;
@@ -140,10 +141,11 @@ pub struct AckSet {
     pub who: AckHolders,
 }
 
-/// A set of members, in the shorter usable encoding.
+/// A set of members, by index or by name, whichever is shorter and usable.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub enum AckHolders {
-    /// Indexes into a table's alive members. Valid only for receivers with the same fingerprint.
+    /// Indexes into the alive members of a member table. Valid only for receivers whose table has the same fingerprint,
+    /// which is a checksum of the table.
     Places {
         /// The table's fingerprint.
         table: Fingerprint,
@@ -195,18 +197,22 @@ pub struct EventValues {
 /// it joined.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct EventAges {
-    /// The intended recipient, and the time for which the sender has known it.
+    /// The intended recipient, and the milliseconds for which the sender has known it.
     pub recipient: Option<(NodeId, u64)>,
     pub series: List<SeriesAges, EVENT_SPANS_MAX>,
     /// Samples of the sender's own events that no member has acknowledged.
     pub samples: EventSamples,
-    /// In the reply to a fetch, a requested generation whose last events the sender has renumbered after its host was
-    /// reverted to a snapshot.
+    /// In the reply to a fetch, a requested generation whose last events the sender has published again as a new
+    /// sequence, after its host was reverted to a snapshot.
     pub renumbered: Option<Generation>,
 }
 
-/// Events with a hash of their content, which reveals a sequence number that an origin has reused after a revert to a
-/// snapshot. A message has at most three samples, plus one per event that it carries.
+/// References to events, each with a hash of its content.
+///
+/// An origin whose host was reverted to a snapshot uses sequence numbers again. A receiver notices that if it has an
+/// event with another hash under the same number. A message samples at most the predecessor of each event that it
+/// carries, and three more: the predecessor of the first event that it mentions, the last that it mentions, and the
+/// first unacknowledged one.
 pub type EventSamples = List<(EventRef, u64), { EVENTS_PER_MESSAGE_MAX + 3 }>;
 
 /// The ages within one at-least-once sequence.

@@ -1,12 +1,22 @@
 //! Anti-entropy messages: two members find the records that differ and exchange them.
 //!
-//! ```text
-//!  up to 200 records            more
+//! A *record* is one member's entry in the member table, and its *id* is a short salted hash of it. A table of up to
+//! 200 records is compared id by id:
 //!
-//!  A --Digest-------> B         A --Digest-------> B    ids of all records, or sums of buckets
-//!  A <--Difference--- B         A <--Difference--- B    records A lacks; or the ids in the buckets
-//!  A --Delta--------> B         A --Delta--------> B    records B lacks, and what A lacks itself
-//!  A <--Difference--- B         A <--Difference--- B    those; or that it was received
+//! ```text
+//!  A --Digest-------> B    the ids of all records
+//!  A <--Difference--- B    the records that A lacks, and the ids that B lacks
+//!  A --Delta--------> B    the records that B lacks
+//!  A <--Difference--- B    a confirmation
+//! ```
+//!
+//! A larger table is first divided into buckets:
+//!
+//! ```text
+//!  A --Digest-------> B    a checksum of each bucket
+//!  A <--Difference--- B    B's ids in the buckets that differ
+//!  A --Delta--------> B    the records that B lacks, and the ids that A lacks
+//!  A <--Difference--- B    the records that A lacks
 //! ```
 //!
 //! The responder is stateless: each request carries everything needed to answer it. Small exchanges
@@ -40,7 +50,7 @@ pub struct Digest {
     pub salt: Salt,
     /// A summary of the member table.
     pub summary: Summary,
-    /// The sender's [retention](Extension::RETENTION).
+    /// The [retention](Extension::RETENTION) of dead members: the longest that the sender knows of.
     pub extensions: List<Extension, EXTENSIONS_MAX>,
 }
 
@@ -87,7 +97,8 @@ impl Place {
 pub enum Advice {
     /// Continue the exchange.
     GoOn,
-    /// Retry with the cookie. Until then the response may not be larger than the request.
+    /// Retry with the cookie. Until then the response may not be larger than the request, so that a forged source
+    /// address cannot amplify traffic.
     ProveAddress,
     /// Retry over TCP, because the response is too large for UDP.
     UseStream,

@@ -1,7 +1,8 @@
 //! Optional tagged fields at the end of a message.
 //!
 //! A *push* is a [`News`](super::News) message. An *origin* is a member that publishes user events, and a *head* is the
-//! high-water mark of its events. A *seed* is the member that receives a join request.
+//! high-water mark of its events. A *seed* is the member that receives a join request. A *mark* is an extension without
+//! content. Further tags are defined in other modules, beside their content.
 
 pub(super) mod coordinate;
 pub(super) mod patch;
@@ -24,7 +25,7 @@ pub(crate) const EXTENSIONS_MAX: usize = 16;
 const REPORTS_MAX: usize = 8;
 /// Maximum length of an extension's content.
 pub(super) const EXTENSION_BYTES_MAX: usize = 1024;
-/// Maximum encoding overhead of an extension.
+/// Maximum encoding overhead of an extension: one byte for its tag and up to three for its length.
 const HEAD_BYTES: usize = 4;
 
 type GapList = List<EventSpan, { Extension::EVENT_GAPS_MAX }>;
@@ -47,16 +48,16 @@ impl<const MAX: usize> List<Extension, MAX> {
 }
 
 impl Extension {
-    /// The low 16 bits of the sender's Unix time in seconds. Sent on some pings.
+    /// The low 16 bits of the sender's Unix time in seconds. Sent on some pings, to detect a wrong clock.
     pub const CLOCK: u16 = 1;
 
     /// Sent on a ping to another process with the same name: the sender gives up the name.
     pub const YIELDS: u16 = 2;
 
-    /// Reachability reports. Sent on any message that carries gossip.
+    /// Reports of members that other members cannot reach. Sent on any message that carries gossip.
     pub const REACH: u16 = 3;
 
-    /// Pads a ping to the maximum datagram size. The ack is padded too.
+    /// Pads a ping to the maximum datagram size, to test whether large datagrams pass. The ack is padded too.
     pub const PADDING: u16 = 4;
 
     /// A checksum of the sender's event heads. Sent on pings and acks while events are retained.
@@ -65,11 +66,11 @@ impl Extension {
     /// A checksum of the sender's keyring. Sent on some pings and their acks.
     pub const KEYS: u16 = 6;
 
-    /// On a ping-req that targets its own sender, requests a ping over TCP. On the reply, confirms
-    /// it.
+    /// A member tests whether it can be reached by sending a ping-req that targets itself. This extension asks for that
+    /// ping to use TCP. On the reply, it confirms that TCP was used.
     pub const BY_STREAM: u16 = 7;
 
-    /// Pads a ping. Its ack is padded alike over TCP, and not at all over UDP.
+    /// Pads a ping to any size. Unlike with `PADDING`, its ack is padded only over TCP, with the same filling.
     pub const FILLING: u16 = 8;
 
     /// On a push between a member and an origin: events that the member has lost. The origin echoes
@@ -83,23 +84,24 @@ impl Extension {
     /// [`EVENTS`](Self::EVENTS) while their events are retained.
     pub const DEPARTED_EVENTS: u16 = 21;
 
-    /// On a join request: the joiner already lists other active members.
+    /// On a join request: the joiner already lists other active members. This tells a seed that is alone that a cluster
+    /// exists.
     pub const HAS_PEERS: u16 = 22;
 
     /// On a join request: the joiner is new, so it skips the events that the seed already has, and wants all their
     /// heads.
     pub const NEW_MEMBER: u16 = 30;
 
-    /// On a join request: the joiner wants notice before the seed probes another process that has the same name. A busy
-    /// answer with this mark is that notice. The joiner then repeats its request at the given address, without the
-    /// mark.
+    /// If another process holds the joiner's name, the seed probes it before answering, and the joiner could take that
+    /// delay for a frozen seed. On a join request, this mark asks for notice of such a probe. The notice is a `Busy`
+    /// answer with the mark and the seed's own address. The joiner then repeats its request there, without the mark.
     pub const NAME_CHECK: u16 = 31;
 
     /// On a push that declares its recipient suspect or dead: the sender waits for the refutation.
     pub const REFUTATION_WANTED: u16 = 32;
 
-    /// On a push that precedes the table in a join reply: the sender is still looking for members
-    /// of its earlier run.
+    /// On a push that precedes the table in a join reply: the table may be incomplete, because the sender is still
+    /// looking for members of its earlier run, or has itself received only such a table.
     pub const PARTIAL_TABLE: u16 = 23;
 
     /// On a push that precedes the table in a join reply: members that the table lacks because they may be
@@ -110,10 +112,12 @@ impl Extension {
     /// host may have been reverted to a snapshot.
     pub const AHEAD: u16 = 26;
 
-    /// The longest recent stall of an ack's sender, or of a nack's target. Omitted for a steady member.
+    /// The longest recent stall, a time without running, of an ack's sender or of a nack's target. Omitted for a steady
+    /// member.
     pub const STALL: u16 = 34;
 
-    /// On a ping: the sender has forgotten the target, and will not join another process at its address.
+    /// On a ping: the sender has forgotten the target (removed it for good), and will not join another process at its
+    /// address.
     pub const TARGET_FORGOTTEN: u16 = 35;
 
     /// Maximum ranges in one gap report.
@@ -141,14 +145,14 @@ impl Extension {
         self.decoded(Self::EVENT_GAPS).map(GapList::into_vec)
     }
 
-    pub(crate) fn awaited(members: impl Iterator<Item = NameHash>, left: Duration) -> Self {
+    pub(crate) fn awaited(members: impl Iterator<Item = NameHash>, grace_left: Duration) -> Self {
         let members = AwaitedList::from(Vec::from_iter(members.take(AwaitedList::MAX)));
-        Self::encoded(Self::AWAITED, &(members, left.as_millis() as u32))
+        Self::encoded(Self::AWAITED, &(members, grace_left.as_millis() as u32))
     }
 
     pub(crate) fn as_awaited(&self) -> Option<(Vec<NameHash>, Duration)> {
-        let (members, left): (AwaitedList, u32) = self.decoded(Self::AWAITED)?;
-        Some((members.into_vec(), Duration::from_millis(left.into())))
+        let (members, grace_ms): (AwaitedList, u32) = self.decoded(Self::AWAITED)?;
+        Some((members.into_vec(), Duration::from_millis(grace_ms.into())))
     }
 
     pub(crate) fn stall(length: Duration) -> Self {
@@ -279,7 +283,7 @@ impl Extension {
         Self::zeros(Self::PADDING, room)
     }
 
-    /// Like [`padding`](Self::padding), but the ack is not padded.
+    /// Like [`padding`](Self::padding), but an ack over UDP is not padded.
     #[must_use]
     pub fn filling(room: usize) -> Vec<Self> {
         Self::zeros(Self::FILLING, room)

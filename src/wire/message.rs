@@ -1,5 +1,8 @@
 //! The protocol's messages and their responses.
 //!
+//! Each member has a *record* in the member *table*. A *generation* is one run of a member's process. A *stream* is a
+//! TCP connection, and `..` marks a message that may come in several parts.
+//!
 //! ```text
 //!  probe      A --Ping--------> B      one member per period
 //!             A <--Ack--------- B
@@ -10,12 +13,12 @@
 //!             A <--RelayedAck-- H      B is alive
 //!             A <--Nack-------- H      H cannot reach B either; counts as evidence
 //!
-//!  reverse    A --PingReq(A)--> H      on demand: whether H reaches A, over a stream with
-//!                               H --Ping--> A             `Extension::BY_STREAM`
+//!  reverse    A --PingReq(A)--> H      on demand: tests whether H can reach A
+//!                               H --Ping--> A      over a stream if A sent `Extension::BY_STREAM`
 //!             A <--RelayedAck-- H
 //!
 //!  mistaken   A --Ping(B)-----> C      another node or generation has B's address
-//!             A <--WrongTarget- C      a miss for the probe, and C's record
+//!             A <--WrongTarget- C      the probe counts as missed; carries C's record
 //!
 //!  push       A --News--------> some   changes, in rounds; not answered
 //!
@@ -28,8 +31,8 @@
 //!             A <--Superseded-- B      or: that generation was used; retry with a higher one
 //!             A <--Busy-------- B      or: overloaded; try one of these members
 //!
-//!  sync       A --Digest-------> B     tables differ though both were quiet; see `exchange`
-//!             A <--Difference..- B     (or Busy, where it is a stream)
+//!  sync       A --Digest-------> B     tables differ though neither changed lately; see `exchange`
+//!             A <--Difference..- B     (over a stream, B may answer Busy instead)
 //!             A --Delta..------> B
 //!             A <--Difference..- B
 //!
@@ -82,7 +85,7 @@ use crate::member::{Generation, NodeId};
 /// Piggybacked gossip.
 #[derive(Clone, PartialEq, Debug, Default, Encode, Decode)]
 pub struct Gossip {
-    /// The fingerprint of the sender's table.
+    /// The fingerprint, or checksum, of the sender's table.
     pub fingerprint: Fingerprint,
     /// Facts about the sender's table.
     pub flags: Flags,
@@ -240,8 +243,8 @@ pub enum Update {
 }
 
 impl MessageKind {
-    /// The kind under which metrics count this one. Two kinds merely wrap another one in further data, and count as
-    /// that one.
+    /// The kind under which metrics count this one. Two kinds merely add data to another kind, and count as that
+    /// kind.
     #[must_use]
     pub const fn counted_as(self) -> Self {
         match self {
@@ -332,7 +335,8 @@ messages! {
     Delta(Delta) = 10, "delta";
     /// See [`Checkpoint`].
     Checkpoint(Checkpoint) = 54, "checkpoint";
-    /// Names the sender, whose table has reached the checkpoint. A member that has not reached it sends no reply.
+    /// The reply of a member whose table has reached the checkpoint. The `Target` names that member.
+    /// A member that has not reached it sends no reply.
     CheckpointReached(Target) = 55, "checkpoint-reached";
 
     // Joining.
@@ -352,7 +356,8 @@ messages! {
     // Large metadata.
     /// See [`Pull`].
     Pull(Pull) = 32, "pull";
-    /// A part of metadata that exceeds the limits of a record. The parts precede [`Values`] with an excerpt of it.
+    /// A part of metadata that exceeds the limits of a record. After the parts comes [`Values`], which holds only as
+    /// much of that metadata as fits a record.
     MetadataPart(List<u8, PART_BYTES_MAX>) = 62, "metadata-part";
     /// See [`Values`].
     Values(Values) = 33, "values";

@@ -1,4 +1,4 @@
-//! Converts metadata to and from the form that whole records carry.
+//! Converts a member's metadata, its tags and services, to and from the form in which its record is sent.
 //!
 //! The service definitions are compressed. If the result exceeds the limits of a record, the record holds an *excerpt*,
 //! as much as fits. The whole *content*, all tags and services, is then fetched in parts.
@@ -52,7 +52,7 @@ fn with_definitions(
     result
 }
 
-/// The metadata for a record, and the whole content if that is only an excerpt.
+/// The metadata for a record. If that is only an excerpt, the bytes are the whole content; otherwise they are empty.
 pub fn pack(metadata: &Arc<Metadata>, compression: &mut Compression) -> (Arc<Metadata>, Vec<u8>) {
     let whole = compress(metadata, compression);
     let mut content = Vec::new();
@@ -119,14 +119,16 @@ fn excerpt(whole: &Metadata, content: &[u8]) -> Metadata {
         .filter(|service| take(service.content_bytes(), 1 + service.tags.len()));
     excerpt.services = services.cloned().collect();
 
-    let tags = |reserved| {
+    let tags = |reserved: bool| {
         whole
             .tags
             .iter()
             .filter(move |&(key, _)| Attribute::is_reserved(key) == reserved)
     };
-    let fitting = tags(true)
-        .chain(tags(false))
+    let attributes = tags(true);
+    let user_tags = tags(false);
+    let fitting = attributes
+        .chain(user_tags)
         .filter(|(key, value)| *key != EXCERPT_KEY && take(key.len() + value.len(), 1))
         .take(METADATA_ENTRIES_MAX - 1);
     excerpt

@@ -15,7 +15,7 @@ use crate::member::{EventName, QUERY_BYTES_MAX};
 /// The maximum length of the reason for a failure.
 pub const FAILURE_BYTES_MAX: usize = 1024;
 
-/// Identifies a query and one of its recipients.
+/// Identifies a query and one of its recipients. A `Target` names a member and its generation, one run of its process.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct QueryHeader {
     pub origin: Target,
@@ -37,7 +37,8 @@ pub struct QueryRequest {
     pub header: QueryHeader,
     /// The time until the origin stops waiting.
     pub remaining_ms: u32,
-    /// Whether the recipient may send its result without being polled.
+    /// Whether the recipient may send its result without being polled. The origin allows that to only a limited number
+    /// of recipients at a time.
     pub may_push: bool,
     /// Omitted once the recipient has acknowledged the query.
     pub body: Option<QueryBody>,
@@ -54,7 +55,7 @@ pub struct QueryStatus {
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub enum QueryState {
     Running,
-    /// The result is available only over TCP.
+    /// The origin must fetch the result over TCP, because it is too large for UDP or was sent that way too often.
     Truncated,
     NoHandler,
     Failed(List<u8, FAILURE_BYTES_MAX>),

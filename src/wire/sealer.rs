@@ -1,7 +1,8 @@
 //! Encryption policy and key selection for frames.
 //!
-//! To *seal* a frame is to encrypt and authenticate it, and to *open* it is the reverse. During a key rotation, a peer
-//! may not have this node's primary key yet.
+//! To *seal* a frame is to encrypt and authenticate it, and to *open* it is the reverse. A node opens frames with
+//! any key of its keyring, and normally seals with the *primary* key. During a key rotation, a peer may not have that
+//! key yet, so frames to a peer use the key that it last used itself.
 
 pub(super) mod checksum;
 pub(super) mod sealing;
@@ -126,8 +127,8 @@ impl Sealer {
         let sealed = sealing::sealed_with(bytes).is_some();
         match &self.ring {
             Some(ring) if sealed => {
-                let parts = (carrier, self.cluster.as_str());
-                let (frame, key) = sealing::open(ring.keys(), parts, bytes)?;
+                let associated_data = (carrier, self.cluster.as_str());
+                let (frame, key) = sealing::open(ring.keys(), associated_data, bytes)?;
                 if let Some(from) = from {
                     let primary = ring.primary_id();
                     self.note_peer(from, key, primary);

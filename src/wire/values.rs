@@ -1,4 +1,7 @@
 //! Small values that messages are made of.
+//!
+//! A *generation* numbers the runs of a member's process. An anti-entropy *exchange* compares the member tables of two
+//! members, record by record or in *buckets* of records.
 
 pub(super) mod heartbeats;
 pub(super) mod holders;
@@ -152,7 +155,7 @@ impl NameHashHigh {
         NameHashHigh(u32::from_be_bytes([a, b, c, d]))
     }
 
-    /// The least hash with this half.
+    /// The least hash with this high half: its low half is zero.
     #[must_use]
     pub fn least(self) -> NameHash {
         NameHash::from_wire((u64::from(self.0) << 32).to_be_bytes())
@@ -174,6 +177,7 @@ impl VersionLow {
     /// earlier one.
     #[must_use]
     pub fn nearest(self, held: Version) -> Version {
+        // The 16 bits wrap around, so a distance of half their range or more means that the version is behind.
         let ahead = self.0.wrapping_sub(VersionLow::of(held).0);
         if ahead < 1 << 15 {
             return Version(held.0.saturating_add(ahead.into()));

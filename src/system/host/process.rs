@@ -17,11 +17,13 @@ pub(crate) struct Process {
     pub(crate) parent: i32,
     pub(crate) group: i32,
     pub(crate) session: i32,
+    /// Whether a signal such as `SIGSTOP` has suspended it.
     pub(crate) is_stopped: bool,
     /// The user and system time together.
     pub(crate) cpu_time: Duration,
     /// The clock ticks from the boot to the start.
     pub(super) start_ticks: u64,
+    /// A bit mask. The lowest bit stands for signal 1.
     ignored_signals: u64,
 }
 
@@ -49,10 +51,10 @@ impl Process {
     }
 
     fn parse(stat: &[u8]) -> Option<Self> {
-        // The name, in parentheses, can contain any bytes.
+        // The line is `ID (NAME) STATE ...`. The name can contain any bytes, so it ends at the last parenthesis.
         let stat = String::from_utf8_lossy(stat);
         let after_name: Vec<&str> = stat.rsplit_once(") ")?.1.split(' ').collect();
-        // Fields are numbered as in proc(5), where the name is the second.
+        // Fields are numbered as in proc(5), so the first one after the name is number 3.
         let field = |number: usize| after_name.get(number - 3).copied();
 
         let user_time = from_ticks(field(14)?.parse().ok()?);

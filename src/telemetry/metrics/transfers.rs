@@ -1,4 +1,6 @@
-//! Metrics of the probe budget, metadata transfers, queries and coordinates.
+//! Metrics of the probe budget, metadata and event transfers, traffic between zones, queries and coordinates.
+//!
+//! The *probe budget* limits the rate of probes. A member's network *coordinate* predicts its round-trip times.
 
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 
@@ -80,6 +82,8 @@ pub(super) fn export(stats: &Stats) {
     counter!(RATE_LIMITED).absolute(stats.queries_rate_limited);
 }
 
+/// Counts the stuck transfers of user events. Either this node cannot fetch the events that a member has published,
+/// or a member does not acknowledge the delivery of this node's events.
 fn record_stalls(stalls: &[EventStall]) {
     let is_fetch = |stall: &&EventStall| matches!(stall, EventStall::Fetch(_));
     let fetches = stalls.iter().filter(is_fetch).count();

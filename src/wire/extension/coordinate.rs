@@ -13,8 +13,8 @@ use crate::member::{Coordinate, NameHash};
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct PackedCoordinate(pub [u8; 12]);
 
-/// Requests or returns a coordinate. Both directions have the same size, so a reply amplifies
-/// nothing.
+/// Requests or returns a coordinate. Both directions have the same size, so a request with a forged
+/// source address cannot amplify traffic.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct CoordinateExchange {
     pub sender: NameHash,
@@ -35,6 +35,7 @@ impl PackedCoordinate {
                 .chain(coordinate.vector().iter().copied())
         };
         let longest = lengths().map(f64::abs).fold(0.0, f64::max);
+        // Choose the finest unit in which every length fits an `i16`.
         let fits = |&exponent: &u8| longest / unit_seconds(exponent) <= f64::from(i16::MAX);
         let exponent = (0..u8::MAX).find(fits).unwrap_or(u8::MAX);
         let mut bytes = [0; 12];

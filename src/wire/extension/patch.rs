@@ -34,8 +34,8 @@ struct Step {
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub(crate) struct Patch {
     steps: List<Step, STEPS_MAX>,
-    /// A CRC of the patched metadata and of the announced digest. The digest is that of the compressed metadata, so
-    /// checking the result against it would mean compressing after every patch.
+    /// A CRC of the patched metadata and of the announced digest, which ties the two together. The digest alone is a
+    /// costly check: it covers the compressed metadata, so the receiver would have to compress after every patch.
     checksum: [u8; 4],
 }
 
@@ -61,7 +61,8 @@ impl Patch {
             .rev()
             .take(count.min(STEPS_MAX - self.steps.len()))
         {
-            if codec::encoded_bytes(&(&self, step)) > PATCH_BYTES_MAX {
+            let bytes_with_step = codec::encoded_bytes(&(&self, step));
+            if bytes_with_step > PATCH_BYTES_MAX {
                 break;
             }
             self.steps.put_first(step.clone());
@@ -74,9 +75,8 @@ impl Patch {
         self.steps.iter().any(|step| step.base == version)
     }
 
-    /// Patches `base`. Returns `None` unless the result is the one that has `digest`.
-    ///
-    /// Checking the result is cheap, and keeps a faulty peer from storing invalid metadata.
+    /// Applies the steps from the version of `base` on. Returns `None` unless the checksum confirms that the result is
+    /// the metadata that has `digest`, so that a faulty patch does not leave this node with wrong metadata.
     pub fn apply(&self, base: &Metadata, digest: MetadataDigest) -> Option<Metadata> {
         let mut metadata = Metadata {
             version: digest.version,
@@ -106,6 +106,9 @@ fn checksum(metadata: &Metadata, digest: MetadataDigest) -> [u8; 4] {
 }
 
 /// The members to which the receiver must forward an announcement: its subtree of the broadcast tree.
+///
+/// The members form a ring, and each receiver divides its span among a few members within it. In a cluster with zones,
+/// the tree branches to other zones and within each zone separately.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub(crate) enum Span {
     /// The announcement travels outside the broadcast tree.
@@ -130,7 +133,7 @@ pub(crate) struct Attachment {
 pub(crate) type Attachments = List<(u8, Attachment), 128>;
 
 impl Attachment {
-    /// The maximum size of the extension without its entries.
+    /// The maximum size of the extension without its entries: its tag (1 byte), length (3) and entry count (1).
     pub const LIST_BYTES: usize = 5;
     /// The maximum total size of the entries. One byte is left for their count.
     pub const ENTRIES_BYTES_MAX: usize = EXTENSION_BYTES_MAX - 1;

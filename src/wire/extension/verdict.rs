@@ -11,9 +11,9 @@ pub(crate) struct VerdictOrigin {
     pub decider: NameHash,
     /// Unknown bits are forwarded and otherwise ignored.
     flags: u8,
-    /// The suspicion level, in tenths.
+    /// The failure detector's suspicion level, phi, in tenths.
     phi_tenths: u16,
-    /// The number of witnesses: relays that confirmed the member's silence.
+    /// The number of witnesses: members that probed on the decider's behalf, and got no answer either.
     pub witness_count: u8,
     /// The high halves of the name hashes of the witnesses that contributed most.
     witnesses: List<[u8; 4], WITNESSES_MAX>,
@@ -28,7 +28,7 @@ const EXITED: u8 = 1;
 pub(crate) type VerdictOrigins = List<(u8, VerdictOrigin), 32>;
 
 impl VerdictOrigin {
-    /// The maximum size of the extension without its entries.
+    /// The maximum size of the extension without its entries: its tag (1 byte), length (3) and entry count (1).
     pub const LIST_BYTES: usize = 5;
 
     /// Keeps the first three `witnesses`. Numbers beyond their range saturate.
@@ -54,7 +54,7 @@ impl VerdictOrigin {
         f64::from(self.phi_tenths) / 10.0
     }
 
-    /// Whether a watcher saw the member's process exit.
+    /// Whether a watcher, which keeps an idle TCP connection to the member, saw its process exit.
     pub fn exited(&self) -> bool {
         self.flags & EXITED != 0
     }

@@ -13,7 +13,8 @@ use crate::wire::values::list::{List, SINGLE_BYTE_END};
 use crate::wire::values::peer::{Sender, Target};
 use crate::wire::values::{Fingerprint, Flags, PeriodPhase, ProbeSeq, heartbeats};
 
-/// The varint markers for 16, 32 and 64 bits.
+/// bincode writes a number below `SINGLE_BYTE_END` as one byte. A larger one is one of these markers, followed by the
+/// number in little-endian order.
 const TWO_BYTES: u8 = SINGLE_BYTE_END;
 const FOUR_BYTES: u8 = SINGLE_BYTE_END + 1;
 const EIGHT_BYTES: u8 = SINGLE_BYTE_END + 2;
@@ -45,10 +46,10 @@ pub(crate) fn write(message: &Message, bytes: &mut Vec<u8>) -> bool {
 
 /// Whether `gossip` has only the parts that this module encodes. An extension's tag must fit one byte.
 fn is_simple(gossip: &Gossip) -> bool {
-    let known = |extension: &Extension| extension.tag < SINGLE_BYTE_END.into();
+    let has_short_tag = |extension: &Extension| extension.tag < SINGLE_BYTE_END.into();
     gossip.updates.is_empty()
         && !matches!(gossip.holders, Holders::Some(_))
-        && gossip.extensions.iter().all(known)
+        && gossip.extensions.iter().all(has_short_tag)
 }
 
 #[inline]
@@ -81,11 +82,13 @@ fn write_period(place: PeriodPhase, bytes: &mut Vec<u8>) {
 fn write_gossip(gossip: &Gossip, bytes: &mut Vec<u8>) {
     bytes.extend_from_slice(&gossip.fingerprint.0.to_be_bytes());
     let flags = u8::from(gossip.flags.quiet);
-    let updates = 0;
-    bytes.extend_from_slice(&[flags, updates, gossip.heartbeats.len() as u8]);
+    let update_count = 0;
+    // The counts of heartbeats and extensions are limited to less than `SINGLE_BYTE_END`, so each takes one byte.
+    bytes.extend_from_slice(&[flags, update_count, gossip.heartbeats.len() as u8]);
     bytes.extend_from_slice(gossip.heartbeats.bytes());
     let holders = match gossip.holders {
         Holders::All => ALL,
+        // `is_simple` has excluded `Holders::Some`.
         _ => OMITTED,
     };
     bytes.extend_from_slice(&[holders, gossip.extensions.len() as u8]);
@@ -136,7 +139,7 @@ impl<'a> Unread<'a> {
 
     fn number(&mut self) -> Option<u64> {
         match self.take()? {
-            [few @ ..SINGLE_BYTE_END] => Some(few.into()),
+            [small @ ..SINGLE_BYTE_END] => Some(small.into()),
             [TWO_BYTES] => Some(u16::from_le_bytes(self.take()?).into()),
             [FOUR_BYTES] => Some(u32::from_le_bytes(self.take()?).into()),
             [EIGHT_BYTES] => Some(u64::from_le_bytes(self.take()?)),
@@ -181,8 +184,8 @@ impl<'a> Unread<'a> {
         let [flags, 0] = self.take()? else {
             return None;
         };
-        let heartbeats = self.length(HEARTBEATS_MAX)? * heartbeats::BYTES;
-        let heartbeats = Heartbeats::from_bytes(self.take_slice(heartbeats)?);
+        let heartbeat_bytes = self.length(HEARTBEATS_MAX)? * heartbeats::BYTES;
+        let heartbeats = Heartbeats::from_bytes(self.take_slice(heartbeat_bytes)?);
         let holders = match self.take()? {
             [OMITTED] => Holders::Omitted,
             [ALL] => Holders::All,

@@ -1,4 +1,7 @@
 //! A record in several datagrams, for members that cannot fetch it over TCP.
+//!
+//! A *record* is one member's entry in the member table, with its tags and services. Each fragment travels as an
+//! extension of a *push*, which is a `News` message.
 
 use bincode::{Decode, Encode};
 
@@ -31,7 +34,7 @@ impl Extension {
 }
 
 impl Fragment {
-    /// The extensions that carry `record` and its `content`; none if they are too large.
+    /// The extensions that carry `record` and its `content`, the second half of a `Whole`; none if they are too large.
     pub fn split(record: &RecordUpdate, content: &[u8]) -> Vec<Extension> {
         let mut whole = Vec::new();
         codec::encode_into(&(record, content), &mut whole);
@@ -83,6 +86,7 @@ impl Fragment {
                 .iter()
                 .flat_map(|fragment| fragment.bytes.iter().copied()),
         );
+        // The whole is larger than a datagram, so it gets the memory limit of a stream.
         let (record, content): Whole = codec::decode(&whole, Carrier::Stream).ok()?;
         (crc32fast::hash(&whole) == first.checksum && record.record.name.hash() == member)
             .then(|| (record, content.into_vec()))

@@ -28,10 +28,9 @@ use crate::wire::{Carrier, DecodeError, HEADER_BYTES, MAGIC, SEALING_BYTES, VERS
 pub const NONCE_BYTES: usize = 24;
 
 const TAG_BYTES: usize = 16;
-/// Bytes before the nonce.
+/// Bytes before the nonce: the frame header without its last byte, the message type, which is encrypted.
 const HEAD_BYTES: usize = 8;
-/// The offset of the key byte.
-const KEY_PLACE: usize = 3;
+const KEY_BYTE_OFFSET: usize = 3;
 const _: () = assert!(NONCE_BYTES + TAG_BYTES == SEALING_BYTES);
 const _: () = assert!(HEAD_BYTES + 1 == HEADER_BYTES);
 
@@ -42,7 +41,7 @@ pub(crate) fn key_byte(id: KeyId) -> u8 {
 
 /// The key byte of `frame`; `None` if it is not an encrypted frame.
 pub(crate) fn sealed_with(frame: &[u8]) -> Option<u8> {
-    frame.get(KEY_PLACE).copied().filter(|&byte| byte != 0)
+    frame.get(KEY_BYTE_OFFSET).copied().filter(|&byte| byte != 0)
 }
 
 /// The associated data for the cipher.
@@ -58,7 +57,7 @@ fn associated(head: &[u8], carrier: Carrier, cluster: &str) -> Vec<u8> {
     bytes
 }
 
-/// Encrypts `frame` with `key`, adding 40 bytes. Each frame needs a fresh random nonce.
+/// Encrypts `frame` with `key`, adding 40 bytes. Each frame needs its own unpredictable nonce.
 pub(super) fn seal(
     (key, nonce): (&Key, [u8; NONCE_BYTES]),
     (carrier, cluster): (Carrier, &str),
@@ -67,13 +66,13 @@ pub(super) fn seal(
     let (head, rest) = frame.split_at(HEAD_BYTES.min(frame.len()));
     let mut sealed = Vec::with_capacity(frame.len() + SEALING_BYTES);
     sealed.extend_from_slice(head);
-    sealed[KEY_PLACE] = key_byte(key.id());
+    sealed[KEY_BYTE_OFFSET] = key_byte(key.id());
     let associated = associated(&sealed, carrier, cluster);
     sealed.extend_from_slice(&nonce);
-    let begin = sealed.len();
+    let body_start = sealed.len();
     sealed.extend_from_slice(rest);
     let cipher = XChaCha20Poly1305::new(key.secret().into());
-    let (_, body) = sealed.split_at_mut(begin);
+    let (_, body) = sealed.split_at_mut(body_start);
     match cipher.encrypt_inout_detached(&XNonce::from(nonce), &associated, body.into()) {
         Ok(tag) => sealed.extend_from_slice(&tag),
         // Only bodies far above the frame limit fail. Never fall back to plaintext.
@@ -92,22 +91,22 @@ pub(super) fn open<'k>(
     (carrier, cluster): (Carrier, &str),
     sealed: &mut [u8],
 ) -> Result<(Range<usize>, KeyId), DecodeError> {
-    let begin = HEAD_BYTES + NONCE_BYTES;
+    let body_start = HEAD_BYTES + NONCE_BYTES;
     let length = sealed.len();
-    if length < begin + TAG_BYTES {
+    if length < body_start + TAG_BYTES {
         return Err(DecodeError::Sealed);
     }
 
     let (head, rest) = sealed.split_at_mut(HEAD_BYTES);
     let associated = associated(head, carrier, cluster);
     let (nonce, rest) = rest.split_at_mut(NONCE_BYTES);
-    let (body, tag) = rest.split_at_mut(length - begin - TAG_BYTES);
+    let (body, tag) = rest.split_at_mut(length - body_start - TAG_BYTES);
     let (Ok(nonce), Ok(tag)) = (XNonce::try_from(&*nonce), Tag::try_from(&*tag)) else {
         return Err(DecodeError::Sealed);
     };
 
     let opened = keys
-        .filter(|key| key_byte(key.id()) == head[KEY_PLACE])
+        .filter(|key| key_byte(key.id()) == head[KEY_BYTE_OFFSET])
         .find(|key| {
             // The tag is verified before decryption, so a wrong key leaves the buffer intact.
             let cipher = XChaCha20Poly1305::new(key.secret().into());
@@ -118,17 +117,18 @@ pub(super) fn open<'k>(
         });
     let key = opened.ok_or(DecodeError::Sealed)?;
 
-    // Move the header up to the body to form a contiguous plaintext frame.
-    sealed.copy_within(..HEAD_BYTES, begin - HEAD_BYTES);
-    sealed[begin - HEAD_BYTES + KEY_PLACE] = 0;
-    Ok((begin - HEAD_BYTES..length - TAG_BYTES, key.id()))
+    // Move the header up to the body, over the end of the nonce, and clear its key byte. That forms a contiguous
+    // unencrypted frame.
+    sealed.copy_within(..HEAD_BYTES, body_start - HEAD_BYTES);
+    sealed[body_start - HEAD_BYTES + KEY_BYTE_OFFSET] = 0;
+    Ok((body_start - HEAD_BYTES..length - TAG_BYTES, key.id()))
 }
 
 /// A bare header with a key byte, as the reply to a request that cannot be decrypted. It never decrypts itself, and is
 /// shorter than any request.
 pub(crate) fn mark(cluster: crate::wire::ClusterTag, id: KeyId) -> Vec<u8> {
     let mut bytes = crate::wire::head(cluster);
-    bytes[KEY_PLACE] = key_byte(id);
+    bytes[KEY_BYTE_OFFSET] = key_byte(id);
     bytes
 }
 
@@ -144,7 +144,7 @@ pub(crate) fn check_head(
         return Err(DecodeError::NotOurs);
     }
     if version == CHECKSUM_VERSION {
-        // The checksum covers the cluster tag.
+        // Such a frame holds the cluster tag XOR a CRC in place of the tag, so one comparison checks both.
         return has_valid_checksum(cluster, frame).ok_or(DecodeError::Malformed);
     }
     if version != VERSION {

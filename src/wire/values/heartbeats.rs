@@ -5,7 +5,7 @@ use super::{Centiseconds, GenerationLow, NameHashHigh, VersionLow};
 /// Maximum heartbeats per message.
 pub const HEARTBEATS_MAX: usize = 32;
 /// The number of heartbeats stored inline.
-const FEW: usize = 4;
+const INLINE_MAX: usize = 4;
 /// The encoded size of one heartbeat.
 pub(crate) const BYTES: usize = 10;
 
@@ -14,9 +14,9 @@ pub(crate) const BYTES: usize = 10;
 pub struct HeartbeatEntry {
     /// The member described.
     pub member: NameHashHigh,
-    /// The member's generation.
+    /// The member's generation, which increases with each restart.
     pub generation: GenerationLow,
-    /// Its version.
+    /// The member's heartbeat counter within that generation.
     pub version: VersionLow,
     /// Time since it was created, summed over all hops.
     pub age: Centiseconds,
@@ -45,10 +45,11 @@ impl HeartbeatEntry {
 /// Short lists are stored inline, since allocation would dominate their cost.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Heartbeats {
-    few: [u8; FEW * BYTES],
+    /// The entries, while there are at most `INLINE_MAX`.
+    inline: [u8; INLINE_MAX * BYTES],
     count: usize,
     /// Heap storage for all entries, once they exceed the inline capacity.
-    many: Vec<u8>,
+    heap: Vec<u8>,
 }
 
 impl Heartbeats {
@@ -69,16 +70,16 @@ impl Heartbeats {
     pub fn push(&mut self, entry: HeartbeatEntry) {
         let begin = self.count * BYTES;
         self.count += 1;
-        if let Some(place) = self.few.get_mut(begin..begin + BYTES) {
+        if let Some(place) = self.inline.get_mut(begin..begin + BYTES) {
             place.copy_from_slice(&entry.to_wire());
             return;
         }
-        if self.many.is_empty() {
-            self.many.extend_from_slice(&self.few);
-            // Equal lists must have equal fields, and `from_bytes` leaves this one zeroed for a long list.
-            self.few = [0; FEW * BYTES];
+        if self.heap.is_empty() {
+            self.heap.extend_from_slice(&self.inline);
+            // The derived `PartialEq` compares this field too, and `from_bytes` leaves it zeroed for a long list.
+            self.inline = [0; INLINE_MAX * BYTES];
         }
-        self.many.extend_from_slice(&entry.to_wire());
+        self.heap.extend_from_slice(&entry.to_wire());
     }
 
     /// The heartbeats in order.
@@ -89,7 +90,7 @@ impl Heartbeats {
 
     /// The encoded heartbeats.
     pub(crate) fn bytes(&self) -> &[u8] {
-        self.few.get(..self.count * BYTES).unwrap_or(&self.many)
+        self.inline.get(..self.count * BYTES).unwrap_or(&self.heap)
     }
 
     /// Reads all complete heartbeats from `bytes`.
@@ -99,9 +100,9 @@ impl Heartbeats {
             count: bytes.len() / BYTES,
             ..Heartbeats::default()
         };
-        match heartbeats.few.get_mut(..bytes.len()) {
-            Some(few) => few.copy_from_slice(bytes),
-            None => heartbeats.many.extend_from_slice(bytes),
+        match heartbeats.inline.get_mut(..bytes.len()) {
+            Some(inline) => inline.copy_from_slice(bytes),
+            None => heartbeats.heap.extend_from_slice(bytes),
         }
         heartbeats
     }
@@ -110,9 +111,9 @@ impl Heartbeats {
 impl Default for Heartbeats {
     fn default() -> Self {
         Heartbeats {
-            few: [0; FEW * BYTES],
+            inline: [0; INLINE_MAX * BYTES],
             count: 0,
-            many: Vec::new(),
+            heap: Vec::new(),
         }
     }
 }

@@ -8,7 +8,7 @@ use bincode::enc::{Encode, Encoder};
 use bincode::error::{DecodeError, EncodeError};
 
 /// Maximum capacity allocated before any element is decoded.
-const FIRST_ELEMENTS: usize = 8;
+const INITIAL_CAPACITY_MAX: usize = 8;
 
 /// From this number on, bincode's variable-length integers take more than a byte.
 pub(crate) const SINGLE_BYTE_END: u8 = 251;
@@ -70,8 +70,8 @@ impl<T: Encode, const MAX: usize> Encode for List<T, MAX> {
     fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
         // Fast path: most lengths fit a single-byte varint.
         match u8::try_from(self.0.len()) {
-            Ok(few @ ..SINGLE_BYTE_END) => few.encode(encoder)?,
-            // bincode gives the same encoding, and copies a list of bytes in one step.
+            Ok(short @ ..SINGLE_BYTE_END) => short.encode(encoder)?,
+            // Leave a long list to bincode, which gives the same encoding and copies a list of bytes in one step.
             _ => return self.0.encode(encoder),
         }
         self.0
@@ -82,9 +82,9 @@ impl<T: Encode, const MAX: usize> Encode for List<T, MAX> {
 
 /// Decodes a list's length prefix.
 pub(crate) fn decode_length<D: Decoder>(decoder: &mut D) -> Result<usize, DecodeError> {
-    if let Some(&[few @ ..SINGLE_BYTE_END]) = decoder.reader().peek_read(1) {
+    if let Some(&[short @ ..SINGLE_BYTE_END]) = decoder.reader().peek_read(1) {
         decoder.reader().consume(1);
-        return Ok(few.into());
+        return Ok(short.into());
     }
     let claimed = u64::decode(decoder)?;
     Ok(usize::try_from(claimed).unwrap_or(usize::MAX))
@@ -92,6 +92,7 @@ pub(crate) fn decode_length<D: Decoder>(decoder: &mut D) -> Result<usize, Decode
 
 impl<C, T: Decode<C>, const MAX: usize> Decode<C> for List<T, MAX> {
     fn decode<D: Decoder<Context = C>>(decoder: &mut D) -> Result<Self, DecodeError> {
+        // Zero-sized elements would cost nothing against the decoder's memory limit.
         const { assert!(size_of::<T>() > 0, "empty elements would make a list free") };
         let len = decode_length(decoder)?;
         if len > MAX {
@@ -102,9 +103,10 @@ impl<C, T: Decode<C>, const MAX: usize> Decode<C> for List<T, MAX> {
         }
         decoder.claim_container_read::<T>(len)?;
         // Grow as elements are decoded, so that short input cannot cause a large allocation.
-        let mut elements = Vec::with_capacity(len.min(FIRST_ELEMENTS));
+        let mut elements = Vec::with_capacity(len.min(INITIAL_CAPACITY_MAX));
         for _ in 0..len {
-            // The whole list is charged to the memory limit above, and decoding an element charges it again.
+            // The whole list was charged to the memory limit above. Decoding an element charges it again, so refund
+            // its share first.
             decoder.unclaim_bytes_read(size_of::<T>());
             elements.push(T::decode(decoder)?);
         }

@@ -1,4 +1,4 @@
-//! Reachability reports.
+//! Reachability reports, in which a member, the *observer*, tells the cluster which members its probes do not reach.
 
 use bincode::{Decode, Encode};
 
@@ -42,7 +42,7 @@ pub struct Ways {
     pub large_lost: bool,
     /// TCP probes are not answered.
     pub streams_lost: bool,
-    /// TCP probes are answered.
+    /// TCP probes are answered. If neither this nor `streams_lost` is set, nothing is known about TCP.
     pub streams_pass: bool,
     /// Datagrams of the member arrive at the observer.
     pub heard: bool,

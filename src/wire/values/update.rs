@@ -29,7 +29,7 @@ pub struct StatusUpdate {
     pub generation: Generation,
     /// Distinguishes two processes with the same generation.
     pub node_id: NodeIdLow,
-    /// The owner's refutation counter.
+    /// A counter that the member raises to refute a claim that it is suspect or dead.
     pub incarnation: Incarnation,
     /// The number of evictions for packet loss in this generation.
     pub strikes: u16,
@@ -61,9 +61,9 @@ impl StatusUpdate {
     /// claim about the member. `None` if the two are about different processes.
     #[must_use]
     pub fn claim(&self, held: &StatusClaim) -> Option<StatusClaim> {
-        let instance = (self.generation, self.node_id);
-        let same = instance == (held.generation, NodeIdLow::of(held.node_id));
-        same.then_some(StatusClaim {
+        let process = (self.generation, self.node_id);
+        let is_same_process = process == (held.generation, NodeIdLow::of(held.node_id));
+        is_same_process.then_some(StatusClaim {
             generation: self.generation,
             forgotten: self.forgotten,
             strikes: self.strikes,

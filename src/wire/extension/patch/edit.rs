@@ -21,7 +21,8 @@ pub(super) struct Edits {
     services: ServicesEdit,
 }
 
-/// A change of one instance, or of the checks of the node itself. A change of health omits the definition.
+/// A change of one service instance, or of the health checks that belong to the node rather than to an instance.
+/// `states` holds the health states. A change of health alone omits the definition.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 enum InstanceEdit {
     Put { definition: String, states: String },
@@ -48,15 +49,16 @@ impl Edits {
             return None;
         }
 
-        // The tags that hold the instances are edited like any other if either version cannot be split.
+        // The two tags that hold the instances get instance edits instead of tag edits. If either version cannot be
+        // split by instance, `entries` is `None`, and they are edited like any other tag.
         let entries = Entries::read(&base.tags).zip(Entries::read(&target.tags));
         let tags = base
             .tags
             .differences(&target.tags)
             .filter_map(|[old, new]| {
                 let (key, _) = old.or(new)?;
-                let is_covered = entries.is_some() && Entries::KEYS.contains(&key.as_str());
-                (!is_covered).then(|| (key.clone(), new.map(|(_, value)| value.clone())))
+                let is_split = entries.is_some() && Entries::KEYS.contains(&key.as_str());
+                (!is_split).then(|| (key.clone(), new.map(|(_, value)| value.clone())))
             });
         let instances = entries
             .iter()
