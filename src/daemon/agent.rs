@@ -93,7 +93,8 @@ pub(crate) async fn run(
     let mut reloading = serve_sockets(&settings, &bound, (&reloads, &credentials));
 
     let (history, _background) = start_background(&node, &views, &store, &metrics, &credentials);
-    let (dns_server, unresolved) = serve_dns(listeners.dns, &bound, &node, &views, &metrics, &settings);
+    let (dns_server, unresolved) =
+        serve_dns(listeners.dns, &bound, &node, &views, &metrics, &settings);
     // The HTTP API needs all of the above. `next` reports a problem if the agent could not start again.
     let next = NextStart::new(&running, &settings, &node);
     let subsystems = router::Subsystems {

@@ -230,7 +230,8 @@ impl Keyring {
         let has_primary = entries
             .get(&primary)
             .is_some_and(|entry| entry.key.is_some());
-        if entries.len() > KEYRING_ENTRIES_MAX || !has_primary || !entries.iter().all(is_consistent) {
+        if entries.len() > KEYRING_ENTRIES_MAX || !has_primary || !entries.iter().all(is_consistent)
+        {
             return Err(MalformedKeyring);
         }
         Ok(Keyring {

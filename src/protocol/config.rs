@@ -334,7 +334,12 @@ impl Config {
         check_duration("event_link", link, second / 10_000, second)?;
         check_duration("event_patience", self.event_patience, link, minute)?;
         let retention_max = 10_000 * 60 * minute;
-        check_duration("event_retention", self.event_retention, minute, retention_max)?;
+        check_duration(
+            "event_retention",
+            self.event_retention,
+            minute,
+            retention_max,
+        )?;
         check_number("event_rate", self.event_rate, 4096, u32::MAX)?;
         check_number("event_burst", self.event_burst, self.event_rate, u32::MAX)
     }

@@ -367,7 +367,8 @@ impl Node {
         let gossip = &self.subsystems.piggyback.gossip;
         let alive = self.cx.table.alive();
         // Looking for laggards is skipped if there can be none.
-        let all_hold_table = gossip.agreeing() == alive && !self.subsystems.membership.is_isolated();
+        let all_hold_table =
+            gossip.agreeing() == alive && !self.subsystems.membership.is_isolated();
         let mut laggards = if all_hold_table {
             Vec::new()
         } else {

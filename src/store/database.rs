@@ -135,7 +135,10 @@ enum Header {
     Damaged,
     /// The SQLite database of another application.
     Foreign,
-    Ours { schema: u32, wal: bool },
+    Ours {
+        schema: u32,
+        wal: bool,
+    },
 }
 
 /// Opens the database at `path`. Returns `None` if it is missing, or was damaged and moved aside.

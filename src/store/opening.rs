@@ -226,7 +226,13 @@ fn resume(
     //   later run has left a mark, and has issued ids that the database does not know.
     // - Any other id: the log continues there. In the first two states it starts a new range instead.
     let is_stored_run_latest = marked <= stored.generation;
-    let next_event_id = id_at_shutdown.map(|id| if is_stored_run_latest { id } else { NO_EVENT_ID });
+    let next_event_id = id_at_shutdown.map(|id| {
+        if is_stored_run_latest {
+            id
+        } else {
+            NO_EVENT_ID
+        }
+    });
     restored.next_event_id = next_event_id.filter(|&id| id != NO_EVENT_ID);
     restored.log_generation = bounds.log.map(Generation);
 

@@ -556,7 +556,8 @@ impl Writer {
     fn save_events(&mut self, kept: &Kept) -> rusqlite::Result<()> {
         // After an overdue write, only a timely commit shows that the disk has recovered.
         let is_trial = self.shared.watchdog.is_failing();
-        let is_up_to_date = kept.events.head() == self.written.event && self.doubt.is_none() && !is_trial;
+        let is_up_to_date =
+            kept.events.head() == self.written.event && self.doubt.is_none() && !is_trial;
         if is_up_to_date && self.written.marks {
             return Ok(());
         }

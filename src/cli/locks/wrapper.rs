@@ -125,7 +125,10 @@ impl Wrapper<'_> {
         let acquired = now();
         let outcome = match self.supervise(&holder, grant) {
             Ok(Report::Exited { code }) => {
-                let was_interrupted = self.forwarded.iter().any(|&signal| has_ended_command(signal, code));
+                let was_interrupted = self
+                    .forwarded
+                    .iter()
+                    .any(|&signal| has_ended_command(signal, code));
                 let hold_end = acquired.saturating_add(self.arguments.min_hold.unwrap_or_default());
                 if !was_interrupted && now() < hold_end {
                     // The lock stays for `--min-hold`, but nothing is left to serve the instance of `--service`.

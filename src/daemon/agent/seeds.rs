@@ -159,7 +159,9 @@ impl Seeds {
         // boots.
         schedule.on_run(has_succeeded && (contact.peers == 0 || !self.printed.is_empty()));
 
-        while !has_lost_contact && let Some(left) = schedule.pause(jitter).checked_sub(ran_at.elapsed()) {
+        while !has_lost_contact
+            && let Some(left) = schedule.pause(jitter).checked_sub(ran_at.elapsed())
+        {
             tokio::time::sleep(left.min(SOON)).await;
             has_lost_contact = schedule.on_contact(self.contact().await?);
         }

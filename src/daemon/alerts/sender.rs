@@ -191,7 +191,9 @@ impl Sender {
         };
         let is_gone =
             |key: &Key| !self.current.contains_key(key) && !listed_elsewhere.contains(key);
-        let ended = told.open_keys().filter(|key| would_see(key) && is_gone(key));
+        let ended = told
+            .open_keys()
+            .filter(|key| would_see(key) && is_gone(key));
 
         let begun = begun.map(|key| (key.clone(), State::Open));
         begun

@@ -214,7 +214,11 @@ impl Response {
                 }
                 if section.pos() > room {
                     let is_additional = number == 2;
-                    return Some(if is_additional { before_section } else { (counts, end) });
+                    return Some(if is_additional {
+                        before_section
+                    } else {
+                        (counts, end)
+                    });
                 }
                 counts[number] += 1;
                 end = section.pos();

@@ -474,7 +474,10 @@ impl Publisher {
         // The previous rows can be reused only if no reader holds them.
         let previous = self.slot.swap(Arc::new(snapshot));
         self.spare = match Arc::into_inner(previous) {
-            Some(Snapshot { members, .. }) if keep_previous => Some(Rows { members, cursor: previous_cursor }),
+            Some(Snapshot { members, .. }) if keep_previous => Some(Rows {
+                members,
+                cursor: previous_cursor,
+            }),
             _ => None,
         };
 

@@ -122,7 +122,10 @@ impl Driver {
     ) {
         let mark = index.min(self.publisher.slot().load().index);
         self.waiters.await_checkpoint(mark, reply);
-        self.execute(Command::AwaitCheckpoint { mark, length: max_wait });
+        self.execute(Command::AwaitCheckpoint {
+            mark,
+            length: max_wait,
+        });
     }
 
     /// From now on, refreshes drifting values such as phi only while somebody reads them.

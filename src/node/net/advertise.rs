@@ -319,7 +319,8 @@ impl Advertised {
             return tunnel_address.filter(|&(ip, _)| ip == source);
         }
         // The host has lost the address. The node takes the tunnel's present one, or else a shared network.
-        tunnel_address.or_else(|| Some((interfaces::shared_with_most(&peers)?, Reason::SharedNetwork)))
+        tunnel_address
+            .or_else(|| Some((interfaces::shared_with_most(&peers)?, Reason::SharedNetwork)))
     }
 
     /// Some of the `members` that are on other hosts.

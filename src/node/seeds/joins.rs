@@ -460,9 +460,10 @@ impl Joins {
     /// Answers the commands whose addresses all have an outcome. For a name, the first successful join suffices.
     fn answer_complete(&mut self) {
         for pending in &mut self.pending {
-            let (done, open): (Vec<OpenAddress>, Vec<OpenAddress>) = std::mem::take(&mut pending.open)
-                .into_iter()
-                .partition(|open| open.waiting.is_empty() || is_success(open.best.as_ref()));
+            let (done, open): (Vec<OpenAddress>, Vec<OpenAddress>) =
+                std::mem::take(&mut pending.open)
+                    .into_iter()
+                    .partition(|open| open.waiting.is_empty() || is_success(open.best.as_ref()));
             pending.open = open;
             pending
                 .settled

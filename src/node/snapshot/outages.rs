@@ -110,7 +110,12 @@ impl Outages {
             // A member that leaves was running, even if this node could not reach it, so an earlier `Failed` is void.
             let earlier = self.ended.insert(member.name.clone(), End::Left);
             let end = earlier.filter(|&end| end != End::Failed);
-            return self.note_disappearance(&member.name, planned_if_in_maintenance(end, member), old, old.instances());
+            return self.note_disappearance(
+                &member.name,
+                planned_if_in_maintenance(end, member),
+                old,
+                old.instances(),
+            );
         }
 
         self.remove_vanished(member, [old, new], keys);
@@ -264,8 +269,8 @@ impl Outages {
         };
 
         // An instance continues its predecessor's failure if it appeared soon after it, and has never passed.
-        let continued =
-            predecessor_failure.filter(|failure| onset.is_initial && onset.at < failure.end + OUTAGE_MIN);
+        let continued = predecessor_failure
+            .filter(|failure| onset.is_initial && onset.at < failure.end + OUTAGE_MIN);
         let start = continued.map_or(onset.at, |failure| failure.start.min(onset.at));
         self.interrupted.insert(service, start..Instant::now());
         trim(&mut self.interrupted, |failure| Some(failure.end));

@@ -178,7 +178,9 @@ impl Selection {
             // The instance's weight tag wins, then its weight field, then the member's tag. The field defaults to
             // 1, so that value counts as not set.
             weight: match instance {
-                Some(instance) if instance_tag.is_none() && instance.weight != 1 => instance.weight.into(),
+                Some(instance) if instance_tag.is_none() && instance.weight != 1 => {
+                    instance.weight.into()
+                }
                 _ => weight_of(instance_tag.or_else(|| tags::get(tags, WEIGHT_TAG))),
             },
         }

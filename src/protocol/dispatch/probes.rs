@@ -147,7 +147,8 @@ impl Subsystems {
         } else {
             round_trip / 2
         };
-        self.prober.record_phase(cx, member, ack.period, transit_time);
+        self.prober
+            .record_phase(cx, member, ack.period, transit_time);
 
         self.on_probe_acked(cx, ack, &probe, Transport::Datagram);
     }

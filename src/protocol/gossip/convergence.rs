@@ -118,7 +118,8 @@ impl Disseminator {
     pub fn arm_convergence(&mut self, cx: &mut Context) {
         self.track_table(cx);
         let requested_pause = self.holders.wanted(cx.now);
-        let Some(pause) = requested_pause.filter(|_| cx.run_state == RunState::Ready && !self.all_agree(cx))
+        let Some(pause) =
+            requested_pause.filter(|_| cx.run_state == RunState::Ready && !self.all_agree(cx))
         else {
             cx.timers.cancel(Timer::Convergence);
             return;

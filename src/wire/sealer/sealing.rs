@@ -41,7 +41,10 @@ pub(crate) fn key_byte(id: KeyId) -> u8 {
 
 /// The key byte of `frame`; `None` if it is not an encrypted frame.
 pub(crate) fn sealed_with(frame: &[u8]) -> Option<u8> {
-    frame.get(KEY_BYTE_OFFSET).copied().filter(|&byte| byte != 0)
+    frame
+        .get(KEY_BYTE_OFFSET)
+        .copied()
+        .filter(|&byte| byte != 0)
 }
 
 /// The associated data for the cipher.

@@ -175,7 +175,10 @@ impl Server {
             .optional
             .iter()
             .filter_map(|address| address.port());
-        let ports = addresses.iter().map(|address| address.port()).chain(optional);
+        let ports = addresses
+            .iter()
+            .map(|address| address.port())
+            .chain(optional);
         let ports = ports.map(|port| settings.origin.overrides_http.then_some(port));
         let paths = BTreeSet::from_iter(ports.flat_map(|port| default_paths(&self.config, port)));
         let listeners = Vec::from_iter(paths.iter().flat_map(|path| bind(path)));

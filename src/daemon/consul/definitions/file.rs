@@ -99,7 +99,9 @@ pub(crate) fn entries(file: &mut Fields, purpose: Purpose) -> Result<Vec<Entry>,
         checks.push(Entry {
             label: format!("check {id}"),
             id: (id != UNNAMED).then_some(Id::Check(id)),
-            checks_of: check.as_ref().map_or(named_service, |(service, _)| service.clone()),
+            checks_of: check
+                .as_ref()
+                .map_or(named_service, |(service, _)| service.clone()),
             content: check.map(|(_, check)| Content::Check(check.into())),
         });
     }

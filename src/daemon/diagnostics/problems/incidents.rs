@@ -162,7 +162,9 @@ fn failed_sends(incidents: &Incidents, snapshot: &Snapshot) -> Option<Problem> {
     let members = snapshot.members.iter();
     let running = members.filter(|member| {
         // A member that this node declared dead while isolated may well run, and the failed sends may be the cause.
-        member.status == Status::Alive || member.isolated_verdict || should_be_running(member, incidents)
+        member.status == Status::Alive
+            || member.isolated_verdict
+            || should_be_running(member, incidents)
     });
     let addresses = BTreeSet::from_iter(running.filter_map(|member| member.address));
 

@@ -135,7 +135,8 @@ pub(crate) struct Workers {
 
 impl Workers {
     pub(crate) fn new(budgets: Arc<Budgets>) -> Self {
-        let lanes = [PLAIN_JOBS_MAX, PATTERN_JOBS_MAX].map(|turns| (Limit::new(turns, NO_TURN), Mutex::default()));
+        let lanes = [PLAIN_JOBS_MAX, PATTERN_JOBS_MAX]
+            .map(|turns| (Limit::new(turns, NO_TURN), Mutex::default()));
         Workers { budgets, lanes }
     }
 

@@ -190,7 +190,9 @@ impl FromRequestParts<Agent> for LocalChecks {
         // every member sees anyway. With `Authenticated`, `authorize` has already required a credential.
         let output = match app.access.reads {
             HttpReads::Open | HttpReads::Authenticated => Output::Latest,
-            HttpReads::Auto if Proof::take(parts, token_in_query, None).may_read_all(&app.credentials) => {
+            HttpReads::Auto
+                if Proof::take(parts, token_in_query, None).may_read_all(&app.credentials) =>
+            {
                 Output::Latest
             }
             HttpReads::Auto if is_local => Output::Masked,

@@ -169,6 +169,9 @@ async fn change(
     change: ChangeMembers<VoterId, String>,
 ) -> Result<(), LockError> {
     let keep_removed_as_learners = false;
-    let changed = replica.raft.change_membership(change, keep_removed_as_learners).await;
+    let changed = replica
+        .raft
+        .change_membership(change, keep_removed_as_learners)
+        .await;
     changed.map(drop).map_err(|_| LockError::OutcomeUnknown)
 }

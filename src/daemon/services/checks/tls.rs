@@ -40,7 +40,9 @@ struct Configs {
 impl TlsFiles {
     fn read(&self, member: &str) -> Result<Configs, CredentialError> {
         let client_identity = self.certificate.as_deref().zip(self.key.as_deref());
-        let read = |also_accepted_name| private_client(self.ca.as_deref(), client_identity, also_accepted_name);
+        let read = |also_accepted_name| {
+            private_client(self.ca.as_deref(), client_identity, also_accepted_name)
+        };
         Ok(Configs {
             named: read(None)?,
             unnamed: read(Some(member))?,

@@ -50,7 +50,8 @@ impl Rows {
             }
         }
         if !obsolete.is_empty() {
-            self.members.retain(|row| !obsolete.contains(&row.name.hash()));
+            self.members
+                .retain(|row| !obsolete.contains(&row.name.hash()));
         }
 
         for member in listed {

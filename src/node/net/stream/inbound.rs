@@ -123,7 +123,15 @@ async fn accept(
                 let inputs = inputs.clone();
                 let incomplete = Arc::clone(&incomplete);
                 streams.spawn_boxed(async move {
-                    serve_stream(StreamId(stream_number), stream, from, &inputs, &incomplete, permit).await;
+                    serve_stream(
+                        StreamId(stream_number),
+                        stream,
+                        from,
+                        &inputs,
+                        &incomplete,
+                        permit,
+                    )
+                    .await;
                 });
             }
             Err(error) => refusals.endure(&error).await,

@@ -275,7 +275,10 @@ impl UserEvents {
             // may reveal that earlier series are missing too. A busy peer sends no link, so its reply does not count.
             let is_at_least_once = key.single.is_none();
             let is_answered = outcome != FetchOutcome::Busy;
-            if is_at_least_once && is_answered && self.skip_overtaken(cx, key.series, NO_FURTHER_EVENTS) {
+            if is_at_least_once
+                && is_answered
+                && self.skip_overtaken(cx, key.series, NO_FURTHER_EVENTS)
+            {
                 outcome = FetchOutcome::Complete;
             }
             self.finish_fetch(cx, &key, member, outcome);

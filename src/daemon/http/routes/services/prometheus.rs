@@ -154,7 +154,8 @@ fn write(
 
     // Cases 2 and 3. The message of `isolated` covers every cause of an incomplete table, including restarts.
     let may_be_incomplete = !catalog.may_deny();
-    let omits_restarting_peer = view.snapshot.authority.awaits_restarts && filter.service().is_none();
+    let omits_restarting_peer =
+        view.snapshot.authority.awaits_restarts && filter.service().is_none();
     if may_be_incomplete && (targets.is_empty() || omits_restarting_peer) {
         return Err(isolated());
     }

@@ -100,8 +100,9 @@ impl Reserve {
         let base = base.or(log.first().map(|record| record.base));
         let records = base.into_iter().flat_map(|base| find_intact(&bytes, base));
         let highest = records.map(|record| record.sequence).max().unwrap_or(0);
-        let is_damaged =
-            highest > last_sequence(log) || (bytes.len() as u64) < expected_bytes || is_foreign(&bytes);
+        let is_damaged = highest > last_sequence(log)
+            || (bytes.len() as u64) < expected_bytes
+            || is_foreign(&bytes);
         if is_damaged {
             report_damage(&path, &bytes);
         }
@@ -110,7 +111,10 @@ impl Reserve {
         let bodies = bodies.filter(|&body| body != SEAL).map(<[u8]>::to_vec);
         let reserve = Reserve {
             path,
-            sequence: logs.iter().map(|log| last_sequence(log)).fold(highest, u64::max),
+            sequence: logs
+                .iter()
+                .map(|log| last_sequence(log))
+                .fold(highest, u64::max),
             half,
             log_bytes: 0,
             is_damaged,
