@@ -1,7 +1,7 @@
 //! A progress line on stderr, shown only on a terminal.
 
 use std::io::{IsTerminal, Write};
-use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use std::{io, thread};
@@ -23,24 +23,8 @@ impl Progress {
             return Progress(None);
         }
         let (sender, receiver) = channel();
-        let started = Instant::now();
-        let mut message = message.into();
-        let tick = move || {
-            let mut printed = false;
-            loop {
-                match receiver.recv_timeout(PERIOD) {
-                    Ok(next) => message = next,
-                    Err(RecvTimeoutError::Timeout) => {
-                        printed = true;
-                        write(&line(&message, started.elapsed()));
-                    }
-                    Err(RecvTimeoutError::Disconnected) => break,
-                }
-            }
-            if printed {
-                write(CLEAR);
-            }
-        };
+        let message = message.into();
+        let tick = move || show(message, &receiver, write);
         // If the thread cannot start, no progress is shown.
         let ticker = thread::Builder::new().name("progress".into()).spawn(tick);
         Progress(ticker.ok().map(|ticker| (sender, ticker)))
@@ -70,6 +54,28 @@ impl Drop for Progress {
     }
 }
 
+/// Writes the latest message once per period, and clears the line when the sender of the `updates` is gone.
+fn show(mut message: String, updates: &Receiver<String>, mut write: impl FnMut(&str)) {
+    let started = Instant::now();
+    let mut printed = false;
+    // An update must not postpone the next line, because some callers send several per period.
+    let mut due = started + PERIOD;
+    loop {
+        match updates.recv_timeout(due.saturating_duration_since(Instant::now())) {
+            Ok(next) => message = next,
+            Err(RecvTimeoutError::Timeout) => {
+                printed = true;
+                due = Instant::now() + PERIOD;
+                write(&line(&message, started.elapsed()));
+            }
+            Err(RecvTimeoutError::Disconnected) => break,
+        }
+    }
+    if printed {
+        write(CLEAR);
+    }
+}
+
 fn line(message: &str, elapsed: Duration) -> String {
     format!(
         "{CLEAR}rumord: {}, {} s",
@@ -89,6 +95,21 @@ fn write(text: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn frequent_updates_do_not_keep_the_line_from_appearing() {
+        let (updates, received) = channel();
+        let (written, lines) = channel();
+        thread::spawn(move || {
+            show("old".into(), &received, |text| {
+                drop(written.send(text.to_owned()))
+            })
+        });
+        support::poll("a line", || {
+            updates.send("new".into()).unwrap();
+            lines.try_iter().find(|line| line.contains("new"))
+        });
+    }
 
     #[test]
     fn a_line_overwrites_the_last_and_shows_elapsed_time() {
