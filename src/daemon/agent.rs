@@ -93,8 +93,7 @@ pub(crate) async fn run(
     let mut reloading = serve_sockets(&settings, &bound, (&reloads, &credentials));
 
     let (history, _background) = start_background(&node, &views, &store, &metrics, &credentials);
-    let (dns_server, unresolved) =
-        serve_dns(listeners.dns, &bound, &node, &views, &metrics, &settings);
+    let (names, unresolved) = serve_dns(listeners.dns, &bound, &node, &views, &metrics, &settings);
     // The HTTP API needs all of the above. `next` reports a problem if the agent could not start again.
     let next = NextStart::new(&running, &settings, &node);
     let subsystems = router::Subsystems {
@@ -134,7 +133,7 @@ pub(crate) async fn run(
 
     let serving = Serving {
         server: (!settings.http.is_off()).then(|| Server::start(api)),
-        names: dns_server,
+        names,
         views,
         registry,
         restarter,
