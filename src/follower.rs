@@ -109,7 +109,7 @@ struct Task {
     task: JoinHandle<()>,
 }
 
-/// What the polling task writes, and the handles read.
+/// The state that the polling task writes, and the handles read.
 #[derive(Debug)]
 struct Shared {
     view: ArcSwap<View>,

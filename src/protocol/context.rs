@@ -64,7 +64,7 @@ pub struct Context {
     pub now: Instant,
     /// The member table. Records are changed through [`Context::merge`].
     pub table: Table<ArrivalWindow>,
-    /// What this node has measured about the peers that it talks to, such as round-trip times.
+    /// This node's measurements of the peers that it talks to, such as round-trip times.
     pub contacts: Contacts,
     /// Metadata that is too large for gossip is only announced, and then fetched. These are the announcements whose
     /// metadata has not arrived. Until it does, the announcement provides the member's address and is gossiped in

@@ -45,7 +45,7 @@ pub(super) struct Serving {
     pub(super) on_sigterm: Announcement,
 }
 
-/// What a stopping agent tells the cluster.
+/// The announcement that a stopping agent makes to the cluster.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Announcement {
     Leave,

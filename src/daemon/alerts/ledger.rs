@@ -1,4 +1,4 @@
-//! What a target was told about each problem.
+//! The ledger of the problems that a handler or webhook (a *target*) was told about.
 //!
 //! A key, such as `member-dead/n3`, names a problem. Its *sequence* counts the changes: 1 when the problem begins, 2
 //! when it ends, 3 when it returns. An odd sequence thus means that the problem is open. Two ledgers merge by taking

@@ -1,4 +1,4 @@
-//! What the agents tell each other about their targets, in the attribute `_rumord.alerts`.
+//! The reports that the agents gossip about their alert targets, in the attribute `_rumord.alerts`.
 //!
 //! An attribute is a reserved tag, and a *target* is a handler or webhook that receives problems. Of the agents that
 //! have a target of the same name, the first three are its *candidates*, and send the cluster's problems.

@@ -96,7 +96,7 @@ impl Sender {
         (!items.is_empty()).then(|| message::body(self.name(), items, snapshot))
     }
 
-    /// What the other agents need to know: the cluster's delivered changes, and the open problems that this agent still
+    /// The report for the other agents: the cluster's delivered changes, and the open problems that this agent still
     /// sees.
     pub(super) fn report(&self, record: &Record) -> Report {
         let delivered = record.delivered.of_cluster();

@@ -160,8 +160,8 @@ impl Credentials {
         self.expiry.load_full()
     }
 
-    /// What a command on this host needs in order to connect: the certificates to trust, and the token file's token for
-    /// operators. The agent hands them over on its local socket.
+    /// The credentials with which a command on this host connects: the certificates to trust, and the token file's
+    /// token for operators. The agent hands them over on its local socket.
     pub(crate) fn login(&self) -> Login {
         let token = self.tokens().and_then(|tokens| tokens.operator.clone());
         Login::new(Option::clone(&self.chain.load()), token)

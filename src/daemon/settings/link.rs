@@ -24,7 +24,7 @@ pub(crate) struct Link {
     /// The setting `consul_imported`: the result of `Fingerprints::items` at the time of the import. Empty if that is
     /// unknown.
     pub(crate) imported: BTreeSet<String>,
-    /// What the files contained when they were read.
+    /// The contents of the files when they were read.
     pub(crate) found: Linked,
 }
 
@@ -35,7 +35,7 @@ pub(crate) struct Linked {
     /// The options that only an import converts, by name. Each value is kept as a hash, because it may be a secret.
     /// A reload compares these with the ones from the start.
     pub(crate) options: BTreeMap<String, u64>,
-    /// What an import of the files would give now. It is compared with `Link::imported`.
+    /// The result that an import of the files would give now. It is compared with `Link::imported`.
     pub(crate) fingerprints: Fingerprints,
     /// The keys that are neither definitions nor known options, each with its file.
     pub(crate) unknown: Vec<(PathBuf, String)>,

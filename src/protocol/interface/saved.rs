@@ -186,7 +186,7 @@ pub struct SavedPeer {
     pub role: PeerRole,
 }
 
-/// What a peer was to a node at the end of a run.
+/// The role that a peer had for a node at the end of a run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PeerRole {
     /// It had left, or may have been [scaled down](crate::protocol::Startup::expects_scale_downs).

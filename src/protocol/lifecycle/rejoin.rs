@@ -68,7 +68,7 @@ use time_limits::TimeLimits;
 /// suspension could bring back members that the cluster has since forgotten.
 const DISCARD_FOR: Duration = Duration::from_secs(1);
 
-/// What this node knows of its former cluster, and its search for it.
+/// This node's record of its former cluster, and its search for it.
 #[derive(Clone, Debug, Default)]
 pub struct Rejoin {
     pub join_list: JoinList,

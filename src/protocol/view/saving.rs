@@ -70,7 +70,7 @@ impl Node {
         self.subsystems.lifecycle.rejoin.last_run(&self.cx)
     }
 
-    /// What this node knows of its peers, to be restored in the next run. `None` if this node has never been a member.
+    /// This node's record of its peers, to be restored in the next run. `None` if this node has never been a member.
     #[must_use]
     pub fn last_view(&self) -> Option<LastView> {
         self.subsystems.lifecycle.rejoin.last_view(&self.cx)

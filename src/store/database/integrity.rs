@@ -1,7 +1,7 @@
 //! Finds damage when the database is opened, and repairs it if the structure is intact.
 //!
 //! An index is rebuilt, and a row with a wrong [checksum](checksums) is deleted. Any other damage is an error, for
-//! which the caller moves the whole database aside. The checks take about three seconds for a million events.
+//! which the caller moves the whole database aside. The checks read every row, so their time grows with the log.
 
 use std::fs;
 use std::path::Path;

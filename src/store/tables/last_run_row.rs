@@ -1,4 +1,4 @@
-//! What the node knew about its cluster at the end of the last run: its join list, whether it had left, and the peers
+//! The node's record of its cluster at the end of the last run: its join list, whether it had left, and the peers
 //! that have a special [role](PeerRole).
 //!
 //! Peers are stored in three ways, because later releases added their roles in new tables, which earlier ones ignore:

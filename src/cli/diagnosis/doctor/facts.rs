@@ -25,7 +25,7 @@ pub(super) struct Facts {
     pub(super) own: AgentInfo,
     /// Messages rejected during the diagnosis, by reason.
     pub(super) newly_rejected: BTreeMap<String, u64>,
-    /// What the agent itself knows to be wrong.
+    /// The problems that the agent itself lists.
     pub(super) problems: Vec<Problem>,
     /// The member table.
     pub(super) table: Table,

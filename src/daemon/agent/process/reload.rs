@@ -276,8 +276,8 @@ async fn read_files<T: Send + 'static>(
     }
 }
 
-/// What the API shows about the configuration: the last reload, the definitions that were skipped as unusable, and the
-/// *external* instances, which have checks in a file but must be registered by a client.
+/// The configuration's state, as the API shows it: the last reload, the definitions that were skipped as unusable, and
+/// the *external* instances, which have checks in a file but must be registered by a client.
 fn config_state(settings: &AgentConfig, last_reload: Option<api::Reload>) -> ConfigState {
     let skipped = settings.skipped.messages().map(without_value).collect();
     let external = settings.definitions.external_notes();

@@ -112,7 +112,7 @@ pub(super) struct Replica {
     /// When this voter has last tried to transfer its leadership.
     pub(super) last_transfer: sync::Mutex<Option<Instant>>,
     timing: Timing,
-    /// What this voter has recently heard from the others.
+    /// This voter's record of its recent contact with the others.
     contacts: Arc<sync::Mutex<Contacts>>,
     read_index: ReadIndex,
     /// One permit for each request that may block.

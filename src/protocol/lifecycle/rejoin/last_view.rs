@@ -10,7 +10,7 @@ use crate::protocol::context::Context;
 use crate::protocol::interface::saved::{LastRun, LastView, PeerRole, Peers};
 
 impl Rejoin {
-    /// What the next run needs to know about this one.
+    /// The record of this run that the next one needs.
     pub fn last_run(&self, cx: &Context) -> LastRun {
         LastRun {
             view: self.last_view(cx),

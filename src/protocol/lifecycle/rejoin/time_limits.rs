@@ -49,7 +49,7 @@ pub struct TimeLimits {
 struct SavedLimits {
     /// The time after which the peer is dropped, if it is ephemeral.
     retention: Option<Duration>,
-    /// What was left of its grace period, if it had announced a restart.
+    /// The remainder of its grace period, if it had announced a restart.
     grace: Option<Duration>,
     /// The silence at which its window ends, if it was down for maintenance.
     silence_at_window_end: Option<Duration>,

@@ -68,7 +68,7 @@ const REST_MAX: Duration = Duration::from_secs(240);
 /// The loss measurements, the running test and the fault mark of this node's network link.
 #[derive(Clone, Debug, Default)]
 pub struct Link {
-    /// What a mark does to lookups. With `None`, a fault is only reported locally.
+    /// The effect of a mark on lookups. With `None`, a fault is only reported locally.
     pub(crate) marking: Option<MarkEffect>,
     probes: ProbeLog,
     outages: Outages,

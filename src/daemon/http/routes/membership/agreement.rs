@@ -76,7 +76,7 @@ pub(crate) fn show_doc() -> Operation {
         .error(503, "There are too many blocking queries.")
 }
 
-/// What a wait has found out about the members.
+/// The members' progress towards the state that a request waits for.
 enum Progress {
     Reached,
     /// These members, sorted by name, have not confirmed the checkpoint.
