@@ -162,9 +162,8 @@ fn after_failure(target: &Target, call: &Call, failure: &Failure) -> Settled {
     let attempts = call.attempts + 1;
     let error = failure.error.clone();
 
-    match target.pause_after(attempts) {
-        Some(backoff) if failure.retry != Retry::Never => {
-            let retry_in = backoff.max(failure.retry_after().unwrap_or_default());
+    match failure.next_pause(target, attempts) {
+        Some(retry_in) => {
             tracing::info!(name, event, attempts, ?retry_in, error, "delivery failed");
             Settled::Retry {
                 attempt: attempts,
@@ -172,7 +171,7 @@ fn after_failure(target: &Target, call: &Call, failure: &Failure) -> Settled {
                 error,
             }
         }
-        _ => {
+        None => {
             tracing::warn!(
                 name,
                 event,

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use crate::store::outbox::Target;
+
 /// Maximum bytes of a handler's stderr or a webhook's response that are kept with an error.
 pub(super) const EXCERPT_BYTES_MAX: usize = 1024;
 
@@ -28,6 +30,16 @@ impl Failure {
         Failure {
             error: error.to_string(),
             retry: Retry::Backoff,
+        }
+    }
+
+    /// The pause before the next attempt, after this many failed `attempts`. Returns `None` if there is no next one.
+    pub(super) fn next_pause(&self, target: &Target, attempts: u32) -> Option<Duration> {
+        let backoff = target.pause_after(attempts)?;
+        match self.retry {
+            Retry::Backoff => Some(backoff),
+            Retry::After(delay) => Some(backoff.max(delay)),
+            Retry::Never => None,
         }
     }
 

@@ -13,7 +13,6 @@ use tokio::task::JoinSet;
 
 use super::SigningKeys;
 use super::delivery::{self, await_due, deliver};
-use super::failure::Retry;
 use super::queries::QueryHandlers;
 use super::serf_queue::SerfQueue;
 use crate::node::Node;
@@ -193,12 +192,9 @@ impl Recipient {
             };
             call.attempts += 1;
             tracing::warn!(name, call.attempts, failure.error, "cannot send problems");
-            match self.target.pause_after(call.attempts) {
-                Some(backoff) if failure.retry != Retry::Never => {
-                    tokio::time::sleep(backoff.max(failure.retry_after().unwrap_or_default()))
-                        .await;
-                }
-                _ => return,
+            match failure.next_pause(&self.target, call.attempts) {
+                Some(pause) => tokio::time::sleep(pause).await,
+                None => return,
             }
         }
     }
