@@ -9,7 +9,6 @@ pub(super) mod next;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
@@ -20,6 +19,7 @@ use crate::daemon::credentials::keyring::{KeyringError, Loaded, key_file};
 use crate::daemon::credentials::{AdminToken, Credentials, keyring};
 use crate::daemon::http::Writes;
 use crate::daemon::os::subprocess::KEY_VARIABLE;
+use crate::daemon::os::unix_seconds;
 use crate::daemon::services::local_registry::{self, DataDir, Restored};
 use crate::daemon::settings::{AgentConfig, SettingsError};
 use crate::member::{Generation, Keyring, Metadata, NodeId};
@@ -223,9 +223,4 @@ fn unusable_store(settings: &AgentConfig, error: StoreError) -> RunError {
         }
         _ => error.into(),
     }
-}
-
-fn unix_seconds() -> u64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    now.unwrap_or_default().as_secs()
 }

@@ -8,13 +8,14 @@
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 use super::key::Key;
 use crate::daemon::handlers::Receipts;
+use crate::daemon::os::unix_seconds;
 use crate::util::mutex::locked;
 
 /// The time for which an ended problem stays. It exceeds the longest pause between two attempts at a delivery, so that
@@ -36,13 +37,6 @@ impl Entry {
     fn has_expired(self) -> bool {
         !self.is_open() && self.unix_s.saturating_add(ENDED_KEPT.as_secs()) < unix_seconds()
     }
-}
-
-fn unix_seconds() -> u64 {
-    SystemTime::UNIX_EPOCH
-        .elapsed()
-        .unwrap_or_default()
-        .as_secs()
 }
 
 #[derive(Clone, Default, PartialEq, Debug, Serialize, Deserialize)]
